@@ -234,6 +234,7 @@ groups:
 
       - alert: LateralFilesDeleted
         expr: lateral_health_problems{code="files-deleted"} > 0
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Files deleted"
@@ -497,7 +498,7 @@ groups:
       - alert: LateralMeshIncomplete
         expr: lateral_health_problems{code="incomplete"} > 0
         for: 1m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Incomplete"
           description: "lateral status has the details. Why it matters: changes are not delivered between the ends of a missing link. What to do: list the links of all services of this host: lateral mesh."
@@ -616,6 +617,7 @@ groups:
 
       - alert: LateralPersistBesideSmall
         expr: lateral_health_problems{code="persist-beside-small"} > 0
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Partial copy"
@@ -869,6 +871,7 @@ groups:
 
       - alert: LateralTierAcl
         expr: lateral_health_problems{code="tier-acl"} > 0
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Tier lacks rights"
@@ -876,7 +879,7 @@ groups:
 
       - alert: LateralTierDropsWrites
         expr: lateral_health_problems{code="tier"} > 0
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Writes dropped"
           description: "lateral status has the details. Why it matters: the disk or remote tier is failing or cannot keep up. What to do: lateral doctor checks the tiers; lateral stats shows their queues."
@@ -905,6 +908,7 @@ groups:
 
       - alert: LateralTierReplica
         expr: lateral_health_problems{code="tier-replica"} > 0
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Tier lacks a replica"
@@ -936,6 +940,7 @@ groups:
 
       - alert: LateralUnknownVariable
         expr: lateral_health_problems{code="unknown-variable"} > 0
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: Variable without effect"
@@ -943,7 +948,7 @@ groups:
 
       - alert: LateralWritesCollide
         expr: lateral_health_problems{code="colliding"} > 0
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: Writes collide"
           description: "lateral status has the details. Why it matters: in a replicated region each node decides alone, so counters, locks and queues go wrong. What to do: set jcs.region.NAME.cacheattributes.Mode=ordered on all nodes, and restart them."

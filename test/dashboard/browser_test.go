@@ -275,6 +275,10 @@ func fits(t *testing.T, p *tab, d *door) {
 			}
 			p.wait(loaded(view))
 			within(t, p, width, view)
+			if table := map[string]string{"overview": "#status-hosts table", "nodes": "#loads"}[view]; table != "" {
+				// All hosts are visible without scrolling inside their box.
+				p.wait(`(t => t.rows.length > 4 && t.parentElement.scrollHeight <= t.parentElement.clientHeight + 1)(document.querySelector("` + table + `"))`)
+			}
 		}
 	}
 	clean(t, p, d)

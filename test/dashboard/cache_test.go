@@ -45,7 +45,7 @@ func TestFullCacheAndStoppedHost(t *testing.T) {
 	p.open(replica.url()+"dashboard/", 1280, 1200, false, false)
 	visit("overview", strings.Join([]string{healthy, shows("#status-databases", ` 1 209 `+size+` 92 allkeys-lru`),
 		shows("#tile-loss", `✓ No problem 92 keys evicted from database 1`), shows("#figure-latency", `\d \S*s p99 \S+ \S*s, last minute`),
-		shows("#load [data-chart=size]", `database 1 2 MiB`), shows("#load [data-chart=latency]", "p99")}, "&&"))
+		shows("#load [data-chart=size]", `database 1 2 MiB`), shows("#load [data-chart=latency]", "p99"), shows("#size-legend", "can exceed the memory for keys")}, "&&"))
 	visit("history", shows("#charts .plot", "^Operations")+"&&"+shows("#charts [data-chart=evictions] .series", "database 1"))
 	visit("regions", shows("#regions-table", `database 1 ready 209 `+size+` .* 92 `))
 	visit("memory", shows("#top-regions", `database 1 209 keys, no TTL; includes \S+ KiB of overhead `+size))
@@ -63,6 +63,7 @@ func TestFullCacheAndStoppedHost(t *testing.T) {
 		}
 	}
 	hostsAre("primary ready", "replica ready")
+	p.wait(shows("#grids", "linked") + "&& !" + shows("#grids", "mesh"))
 	primary := web.NewClient("lateral", filepath.Join(d.dir, "lateral.sock"))
 	defer primary.Close()
 	st, err := primary.Status(t.Context())

@@ -82,16 +82,16 @@ func TestDashboardMemoryIsFull(t *testing.T) {
 			}
 			var shown string
 			err := p.eval(`document.querySelector("#notes").textContent`, &shown)
-			if !strings.HasPrefix(shown, "Memory is full") || !strings.Contains(shown, text) {
+			if !strings.HasPrefix(shown, "Memory is full") || !strings.Contains(shown, text) || !strings.Contains(shown, "most of it is in "+region) {
 				return errors.Join(err, fmt.Errorf("the notes are %q", shown))
 			}
 			return nil
 		})
 	}
 
-	fill("Pages", "web1/shop: memory is full, and the keys of caches are evicted. Largest: Pages ")
+	fill("Pages", "web1/shop: memory is full, and the keys of caches are evicted; data takes")
 	p.run(`document.querySelector("#notes summary").click()`)
-	fill("Jobs", "web1/shop: memory is full and nothing can be evicted, so writes are refused. Largest: Jobs ")
+	fill("Jobs", "web1/shop: memory is full and nothing can be evicted, so writes are refused; data takes")
 	p.wait(`document.querySelector(".banner.memory")?.checkVisibility()`)
 	clean(t, p, d)
 }

@@ -105,7 +105,7 @@ func TestDashboardFaults(t *testing.T) {
 	}
 	fault("eviction", tile("loss", "Evicting"), evict)
 	p.run(`document.querySelector("#tile-loss .why").click()`)
-	p.wait(`document.querySelector("#findings").innerText.includes("raise MaxObjects or MaxBytes of Carts")`)
+	p.wait(`document.querySelector("#problems").innerText.includes("raise MaxObjects or MaxBytes of Carts")`)
 	fault("killed service", tile("mesh", "Links missing"), procs[2].Kill)
 	p.wait(shows("#status-hosts", `oxgw03/groupware \S+ unreachable`) + "&&" + shows("#problems .bad", `oxgw03`))
 	p.run(`(f => { f.elements.region.value = "Carts"; f.elements.key.value = "cart:0"; f.requestSubmit() })(document.querySelector("#why-form"))`)

@@ -39,6 +39,8 @@ func TestDashboardPartition(t *testing.T) {
 	p.wait(`document.querySelector("#order").innerText.includes("The primary is oxgw0")`)
 
 	net.Partition(net.Hosts[0], net.Hosts[1])
+	// The time of the last contact is there as soon as the host is shown as unreachable.
+	p.wait(`(window.firstShown ??= /unreachable.{0,11}/.exec(document.querySelector("#hosts").textContent)?.[0]) === "unreachable: last seen"`)
 	p.wait(verdictText + `.includes("Mesh incomplete")`)
 	const markup = "<img src=x>:1"
 	for _, socket := range sockets {
@@ -52,7 +54,7 @@ func TestDashboardPartition(t *testing.T) {
 	net.Heal()
 	p.run(`location.hash = "#overview"`)
 	p.wait(tile("loss", "Writes collide"))
-	p.wait(`/<img src=x>:\*.*jcs.region.Jobs.cacheattributes.Mode=ordered/.test(document.querySelector("#tile-loss").textContent)`)
+	p.wait(`/<img src=x>:\*.*jcs.region.Jobs.cacheattributes.Mode=ordered/.test(document.querySelector("#problems [data-code=colliding]")?.textContent)`)
 	clean(t, p, d)
 
 	lab.Eventually(t, maxWait, func() error {

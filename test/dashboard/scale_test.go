@@ -62,7 +62,7 @@ func TestDashboardLarge(t *testing.T) {
 	st := cache.Status{Host: "host0", Service: "web", Now: time.Now(), Endpoints: make([]cache.EndpointStatus, 1)}
 	for i := range 100 {
 		c.links = append(c.links, simulatedPeer(i))
-		st.Endpoints[0].Members = append(st.Endpoints[0].Members, cache.Member{Host: fmt.Sprint("host", i), Service: "web"})
+		st.Endpoints[0].Members = append(st.Endpoints[0].Members, cache.Member{Host: fmt.Sprint("host", i), Service: "web", Addr: fmt.Sprint("host", i, ":1")})
 	}
 	for i := range 200 {
 		st.Regions = append(st.Regions, cache.RegionStatus{Region: fmt.Sprint("Region", i)})

@@ -17,7 +17,7 @@ import (
 
 	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
-	"lateral/internal/ops/history"
+	"lateral/internal/ops/health"
 	"lateral/internal/testutil/lab"
 )
 
@@ -43,12 +43,9 @@ func TestSustainedEviction(t *testing.T) {
 		}
 	})
 	lab.Eventually(t, 2*time.Minute, func() error {
-		var health history.Health // far cheaper to poll than the doctor
-		if err := c.Dashboard(t.Context(), "health", &health); err != nil {
-			return err
-		}
-		if !slices.ContainsFunc(health.Findings, func(f history.Finding) bool { return f.Until-f.Since >= 10 }) {
-			return fmt.Errorf("nothing has lasted 10 s: %+v", health.Findings)
+		st, err := c.Cluster(t.Context()) // far cheaper to poll than the doctor
+		if err != nil || !slices.ContainsFunc(st.Warnings, func(p health.Problem) bool { return p.Lasted >= 10*time.Second }) {
+			return errors.Join(err, fmt.Errorf("warnings = %+v, want one that has lasted 10 s", st.Warnings))
 		}
 		out, _ := h.Command("lateral", "doctor", "--runtime-dir", dir).CombinedOutput()
 		if said := strings.Join(strings.Fields(string(out)), " "); !strings.Contains(said, "health region R is evicting") || !strings.Contains(said, "raise MaxObjects") {
@@ -90,7 +87,7 @@ func TestFullMemory(t *testing.T) {
 	}
 	lab.Eventually(t, time.Minute, func() error {
 		fill() // refill, because the reserve for heap fragmentation can shrink
-		return says("memory s: memory is full and nothing can be evicted", "most of it is in Jobs", "delete keys")()
+		return says("/s: memory is full and nothing can be evicted", "most of it is in Jobs", "delete keys")()
 	})
 	_, err := c.Do(t.Context(), cache.Command{Op: cache.RemoveAll, Region: "Jobs"})
 	must(t, err)

@@ -237,12 +237,12 @@ jcs.auxiliary.VC.attributes.FailoverServers=127.0.0.1:6390
 	{name: "a clock that is off", ccf: with("UdpDiscoveryPort=6799"), setUp: clockIs("-300ms"), runs: true, check: "clock", texts: []string{"ahead of this host's", "makestep"}},
 	{name: "a clock that is wrong", ccf: with("UdpDiscoveryPort=6801"), setUp: clockIs("-5s"), runs: true, check: "clock", texts: []string{"no link of", "ahead of this node's clock"}},
 	{name: "regions differ", ccf: with("UdpDiscoveryPort=6803") + "jcs.region.Differs=A\njcs.region.Differs.elementattributes.IsLateral=false\n", runs: true, anew: true, check: "regions",
-		texts: []string{"region Differs is invalidate in groupware, and replicate in oxgw01/helper", "restart the services"}},
+		texts: []string{"region Differs: Mode is invalidate on @SELF/groupware", "but replicate on oxgw01/helper", "restart the changed hosts"}},
 	{name: "regions of two services differ", ccf: with("UdpDiscoveryPort=6803") + "jcs.region.Differs=A\n", setUp: []string{"mkdir two", "sed 's/=57462/=57461/' groupware/cache.ccf >two/cache.ccf",
 		"echo jcs.region.Differs.elementattributes.IsLateral=false >>two/cache.ccf"}, flags: "--config @DIR/two", check: "config", texts: []string{"IsLateral is true here and false there", "configure the region the same way"}},
 	{name: "a member that has gone for good", ccf: with("UdpDiscoveryPort=6805", "AnnounceInterval=1s"), setUp: []string{"mkdir two", "sed 's/=57462/=57461/' groupware/cache.ccf >two/cache.ccf"}, runs: true,
 		then:  []string{"@TWO", "lateral mesh --wait 1m --nodes 3", "kill -9 @PID", "for i in $(seq 200); do lateral mesh | grep -q 'last heard' && break; sleep 0.5; done"},
-		check: "links", texts: []string{"1 of 3 links are up", "if @SELF/two is gone for good"}, repair: fillIn("lateral forget ")},
+		check: "links", texts: []string{"no link to @SELF/two", "if @SELF/two is gone for good"}, repair: fillIn("lateral forget ")},
 }
 
 // clockIs returns shell commands that offset the simulated clock of a host's services, and install a fake chronyc that resets it.

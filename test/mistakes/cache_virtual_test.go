@@ -81,7 +81,7 @@ func (s *virtualSite) status() (healthy bool, text string) {
 	for _, nodes := range s.hosts {
 		var report health.Report
 		for _, p := range health.Of(nodes[0].Status(), nodes[1].Status()).Problems() {
-			report.Add(p, 0)
+			report.Add(p)
 		}
 		healthy = healthy && len(report.Problems) == 0
 		text += describe(report.Problems) + describe(report.Warnings)

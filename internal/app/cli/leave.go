@@ -15,6 +15,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/witnessadmin"
+	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 )
 
@@ -56,7 +57,7 @@ func (c *leaveCmd) Run(ctx context.Context, s *console.Streams) error {
 		return err
 	}
 	defer node.Client.Close()
-	if inspect.AllStandalone([]cache.Status{node.Status}) {
+	if health.AllStandalone([]cache.Status{node.Status}) {
 		return &console.Problem{Saw: "this host is in no cluster", Do: "lateral stop stops its server"}
 	}
 	// Refuse to leave if data would be lost. The last host is exempt, because it keeps its data.

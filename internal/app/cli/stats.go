@@ -205,7 +205,7 @@ func printDisks(s *console.Screen, regions []cache.RegionStatus) {
 	}
 	for _, r := range regions {
 		for _, d := range r.Disks {
-			t.Add(r.Region, d.Name, d.Elements, console.Bytes(d.Bytes), console.Bytes(d.FileBytes), d.Hits, d.Misses, d.Written, d.Evicted, d.Lost, d.Queued, strings.Join(inspect.DiskEvents(d), ", "))
+			t.Add(r.Region, d.Name, d.Elements, console.Bytes(d.Bytes), console.Bytes(d.FileBytes), d.Hits, d.Misses, d.Written, d.Evicted, d.Lost, d.Queued, strings.Join(health.DiskEvents(d), ", "))
 		}
 	}
 	printSection(s, "Disk tiers", t)
@@ -323,7 +323,7 @@ func printRemotes(s *console.Screen, regions []cache.RegionStatus) {
 	}
 	for _, r := range regions {
 		for _, d := range r.Remotes {
-			t.Add(r.Region, d.Name, inspect.ServerText(d), d.Hits, d.Misses, d.Written, d.Removed, d.Invalidations, d.Dropped, d.Lost, d.Queued, d.Lag.Round(time.Millisecond), strings.Join(inspect.RemoteEvents(d), ", "))
+			t.Add(r.Region, d.Name, inspect.ServerText(d), d.Hits, d.Misses, d.Written, d.Removed, d.Invalidations, d.Dropped, d.Lost, d.Queued, d.Lag.Round(time.Millisecond), strings.Join(health.RemoteEvents(d), ", "))
 		}
 	}
 	printSection(s, "Remote tiers", t)
@@ -333,7 +333,7 @@ func printRemotes(s *console.Screen, regions []cache.RegionStatus) {
 func printEvents(s *console.Screen, regions []cache.RegionStatus) {
 	t := &console.Table{Head: []string{s.Nouns.Region(), "max staleness", "current", "events"}}
 	for _, r := range regions {
-		parts := inspect.RegionEvents(r.Stats)
+		parts := health.RegionEvents(r.Stats)
 		if len(parts) == 0 && r.StaleMost == 0 {
 			continue
 		}

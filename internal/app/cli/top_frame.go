@@ -86,7 +86,7 @@ func (f *topFrame) draw(now, before *topSample) []byte {
 		s.Table("", f.fit(t, disputeRanks))
 	}
 	if f.keys {
-		s.Printf("\n%s\n", s.Paint(console.Faint, f.truncate(keyHelp())))
+		s.Printf("\n%s\n", s.Paint(console.Faint, f.truncate(f.keyHelp())))
 	}
 	return f.crop(s, b.Bytes())
 }
@@ -111,8 +111,8 @@ func (f *topFrame) summary(s *console.Screen, now *topSample) {
 	if f.nouns == textfmt.JCS {
 		head += fmt.Sprintf("nodes here: %d, ", len(now.nodes))
 	}
-	text := head + r.Summary()
-	if now.mesh.Complete && inspect.AllStandalone(now.nodes) {
+	text := head + f.nouns.Either(r.Summary(), r.Counts())
+	if now.mesh.Complete && health.AllStandalone(now.nodes) {
 		text = head + "standalone"
 	}
 	// Append the problems. The worst problem determines the colour of the line.
@@ -254,16 +254,17 @@ func (f *topFrame) crop(s *console.Screen, text []byte) []byte {
 
 // keyHelp returns the help line for the keyboard, with each sort key in brackets, such as
 // "[r]egion".
-func keyHelp() string {
+func (f *topFrame) keyHelp() string {
 	var b strings.Builder
 	b.WriteString("sort:")
 	for _, c := range columns {
-		switch i := strings.IndexByte(c.name, c.key); {
+		name := f.nouns.Either(c.name, cmp.Or(redisHeads[c.name], c.name))
+		switch i := strings.IndexByte(name, c.key); {
 		case c.key == 0:
 		case i < 0:
-			fmt.Fprintf(&b, " [%c] %s", c.key, c.name)
+			fmt.Fprintf(&b, " [%c] %s", c.key, name)
 		default:
-			fmt.Fprintf(&b, " %s[%c]%s", c.name[:i], c.key, c.name[i+1:])
+			fmt.Fprintf(&b, " %s[%c]%s", name[:i], c.key, name[i+1:])
 		}
 	}
 	return b.String() + "  [q]uit"

@@ -14,7 +14,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
-	"lateral/internal/ops/inspect"
 )
 
 // A clusterOverview holds the data of the dashboard's overview page: the cluster's health, and a
@@ -61,7 +60,7 @@ var levelCells = map[health.Level]console.Cell{
 }
 
 // printOverview prints the dashboard's tiles with a sparkline each, followed by the request
-// latency, the worst finding and the latest events.
+// latency, the worst problem and the latest events.
 func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	h := now.overview
 	// Omit the overview in a low window, which needs all its lines for the regions.
@@ -78,13 +77,12 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 		cells = 60
 	}
 	t := &console.Table{Head: []string{"cluster", "now", "last hour", "peak", "detail"}, Right: map[int]bool{3: true}}
-	summary := now.summary()
+	h.health.Require(now.mesh.Complete)
 	for _, tile := range h.health.Tiles {
 		i := slices.IndexFunc(h.timeline.Charts, func(c history.Chart) bool { return c.ID == tile.Topic })
 		if i < 0 {
 			continue
 		}
-		tile = tile.With(summary)
 		chart, state := &h.timeline.Charts[i], levelCells[tile.Level]
 		state.Text += tile.Headline
 		plot, peak := sparkline(chart, cells)
@@ -95,8 +93,8 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	if l := h.timeline.Latency; l != nil {
 		s.Printf("%s\n", f.truncate("request latency in the last minute: p50 "+history.Seconds.Format(l.P50)+", p99 "+history.Seconds.Format(l.P99)))
 	}
-	if all := h.health.Findings; len(all) > 0 && all[0].Level > health.OK {
-		line(levelCells[all[0].Level].Color, all[0].Saw+": "+all[0].Do)
+	if all := slices.Concat(h.health.Status.Distinct()); len(all) > 0 {
+		line(levelCells[all[0].Level].Color, all[0].Text+": "+all[0].RemedyLine())
 	}
 	for _, note := range h.health.Notes {
 		line(console.Faint, note)
@@ -104,11 +102,6 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	for _, e := range h.timeline.Events[max(len(h.timeline.Events)-topEvents, 0):] {
 		line(console.Faint, time.Unix(e.Since, 0).Format(time.TimeOnly)+"  "+e.Saw)
 	}
-}
-
-func (l *topSample) summary() health.Summary {
-	return health.Summary{Complete: l.mesh.Complete, SettingsDiffer: health.SettingsDiffer(l.mesh.Faults), Standalone: inspect.AllStandalone(l.nodes),
-		LinksMissing: len(l.mesh.Missing) > 0, Causes: health.Causes(health.Of(l.nodes...).Problems())}
 }
 
 // sparkline draws a chart as a row of bar characters. Each cell shows the maximum of all the

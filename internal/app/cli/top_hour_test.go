@@ -7,7 +7,6 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )
@@ -35,17 +34,6 @@ func TestTopHour(t *testing.T) {
 	for line := range strings.Lines(text) {
 		if utf8.RuneCountInString(line) > 80 {
 			t.Errorf("too wide: %s", line)
-		}
-	}
-}
-
-// If hosts have different settings, the health summary reports a problem under mesh and agreement, but not under data
-// loss.
-func TestTilesShowSettingsFaults(t *testing.T) {
-	l := &topSample{mesh: cache.MeshStatus{Faults: []cache.Fault{{Kind: cache.FaultSettings}}}}
-	for topic, want := range map[string]string{health.TopicMesh: "Incomplete", health.TopicAgreement: "Settings differ", health.TopicLoss: ""} {
-		if got := (health.Tile{Topic: topic}).With(l.summary()); got.Headline != want || (got.Level == health.OK) != (want == "") {
-			t.Errorf("%+v, want %q", got, want)
 		}
 	}
 }

@@ -196,7 +196,7 @@ func TestTopKeys(t *testing.T) {
 		}
 		seen[c.key] = c.name
 	}
-	if got, want := keyHelp(), "sort: [r]egion"; !strings.HasPrefix(got, want) || !strings.Contains(got, "re[c]eived") {
+	if got, want := new(topFrame).keyHelp(), "sort: [r]egion"; !strings.HasPrefix(got, want) || !strings.Contains(got, "re[c]eived") {
 		t.Errorf("keyHelp = %s, want sort keys in brackets", got)
 	}
 	if _, ok := columnForKey(0); ok {
@@ -231,5 +231,16 @@ func TestTopDisputes(t *testing.T) {
 				t.Errorf("%d columns of %d: %s", n, width, l)
 			}
 		}
+	}
+}
+
+// With only Redis databases, lateral top uses none of the words of JCS.
+func TestTopSpeaksOfDatabases(t *testing.T) {
+	l := looks(0, 0)
+	l.nodes = []cache.Status{{Service: "lateral", Regions: []cache.RegionStatus{{Region: "RespDB0", Mode: "ordered", Ready: true}}}}
+	f := topFrame{sortColumn: columnOf("gets"), keys: true}
+	text := string(f.draw(l, nil))
+	if word := regexp.MustCompile(`mesh|egion|RespDB|lements`).FindString(text); word != "" || !strings.Contains(text, "1 of 1 links, 2 hosts") {
+		t.Errorf("top shows %q, want the links and hosts in the words of Redis:\n%s", word, text)
 	}
 }

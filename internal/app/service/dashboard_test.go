@@ -81,7 +81,7 @@ func drawn(v web.View) string {
 
 func TestViewComplete(t *testing.T) {
 	v := newView([]inspect.Answer{newLittle("abc").says("a")})
-	if !v.Complete || v.Expected != 3 || v.Present != 3 || drawn(v) != "suu usu uus" || len(v.Missing) != 0 || len(v.Warnings) != 0 {
+	if !v.Complete || v.Expected != 3 || v.Present != 3 || drawn(v) != "suu usu uus" || len(v.Missing) != 0 || len(v.Problems) != 0 {
 		t.Fatalf("view = %+v, want 3 of 3 links and no warnings", v)
 	}
 	rows := v.Grids[0].Rows
@@ -150,8 +150,8 @@ func TestViewIncomplete(t *testing.T) {
 	a := l.says("a")
 	a.Status.Regions[0].Ready, a.Status.Regions[0].Unready = false, "syncing 42 %"
 	v = newView([]inspect.Answer{a})
-	if len(v.Warnings) != 1 || !strings.Contains(v.Warnings[0].Text, "syncing 42 %") || v.Hosts[0].Services[0].Unready[0] != "region R: syncing 42 %" {
-		t.Errorf("warnings = %+v, host = %+v; want both to report the sync", v.Warnings, v.Hosts[0])
+	if len(v.Problems) != 1 || !strings.Contains(v.Problems[0].Text, "syncing 42 %") || v.Hosts[0].Services[0].Unready[0] != "region R: syncing 42 %" {
+		t.Errorf("warnings = %+v, host = %+v; want both to report the sync", v.Problems, v.Hosts[0])
 	}
 }
 
@@ -160,12 +160,12 @@ func TestViewSecret(t *testing.T) {
 	a := newLittle("ab").says("a")
 	a.Status.Endpoints[0].Security = cache.Security{Open: "no cluster secret: whoever reaches it …"}
 	v := newView([]inspect.Answer{a})
-	if len(v.Warnings) != 1 || v.Warnings[0].Kind != web.WarnSecret || v.Warnings[0].Text != "ha/s E: no cluster secret: whoever reaches it …" {
-		t.Errorf("warnings = %+v, want one WarnSecret", v.Warnings)
+	if len(v.Problems) != 1 || v.Loopback || v.Problems[0].Text != "endpoint E: no cluster secret: whoever reaches it …" {
+		t.Errorf("warnings = %+v, want one about the secret", v.Problems)
 	}
 	a.Status.Endpoints[0].Security = cache.Security{}
-	if v = newView([]inspect.Answer{a}); len(v.Warnings) != 1 || v.Warnings[0].Kind != web.WarnLoopback {
-		t.Errorf("warnings = %+v, want one WarnLoopback", v.Warnings)
+	if v = newView([]inspect.Answer{a}); len(v.Problems) != 0 || !v.Loopback {
+		t.Errorf("warnings = %+v, loopback = %t; want none, and true", v.Problems, v.Loopback)
 	}
 }
 

@@ -6,14 +6,13 @@
 interface Hello { writes: boolean, feed: string[], more: number, history?: boolean, diagnose?: boolean, tree?: boolean }
 interface View {
   now: string, host: string, service: string, version: string, complete: boolean, expected: number, present: number, nodes: number, java_nodes?: number
-  warnings: Warning[], grids: Grid[], missing: MissingView[], java: JavaView[], losses: LossView[], disputes: DisputeView[]
+  problems?: Problem[], notes?: string[], grids: Grid[], missing: MissingView[], java: JavaView[], losses: LossView[], disputes: DisputeView[]
   hosts: { name: string, services: ServiceView[] }[], regions: RegionView[], stable: string[], order?: OrderStatus
-  settings_differ?: boolean, standalone?: boolean, redis?: boolean
+  loopback?: boolean, standalone?: boolean, redis?: boolean
 }
 interface ListedHost { id: string, name: string, addrs?: string[], state: string, primary?: boolean, witness?: boolean, ephemeral?: boolean, votes?: boolean }
 interface LightStatus { leased: boolean, local_reads: number, relayed_reads: number }
 interface OrderStatus { hosts?: ListedHost[], light?: LightStatus, primary?: string, is_primary?: boolean, problem?: string }
-interface Warning { kind: 'secret' | 'loopback' | 'note' | 'remark' | 'fault' | 'memory', text: string, id?: string }
 interface Grid { cluster: string, group: string, expected: number, present: number, members: GridMember[], rows?: Cell[][] }
 interface GridMember { name: string, addr?: string, pid?: number, stale?: boolean, up: number, want: number }
 interface Cell { state: 'self' | 'up' | 'missing' | 'none', protocol?: string, lag_ms?: number, most?: boolean, changes?: number }
@@ -72,8 +71,8 @@ interface Finding {
   kind: string, subject: string, level: Level, saw: string, cause?: string, since: number, until: number
   topic?: string, why?: string, do?: string, members?: string[], at_us?: number
 }
-interface Tile { topic: string, title: string, level: Level, headline: string, detail: string }
-interface Health { now: number, tiles: Tile[], findings: Finding[], notes: string[], status?: Status }
+interface Tile { topic: string, title: string, level: Level, headline: string, detail: string, code?: string }
+interface Health { now: number, tiles: Tile[], notes: string[], status?: Status }
 interface Status {
   now: string, healthy: boolean, summary: string, hosts: StatusHost[], databases: StatusDatabase[]
   backup: { at: string, host: string } | null, survives: { text: string[] }, problems: Problem[], warnings: Problem[]
@@ -85,7 +84,7 @@ interface StatusHost {
   memory: number, memory_limit: number, keys: number, clients: number, lag_ms: number, on_disk: boolean, light?: LightStatus
 }
 interface StatusDatabase { name: string, region: string, service: string, policy: string, keys: number, size: number, limit?: number, evictions: number }
-interface Problem { code: string, host?: string, subject?: string, key?: string, text: string, why?: string, remedy?: string, details?: string[] }
+interface Problem { code: string, level: Level, host?: string, subject?: string, key?: string, text: string, why?: string, remedy?: string, details?: string[] }
 interface Line { label: string, values: number[] }
 interface Chart { id: string, title: string, unit: Unit, floor: number, lines: Line[] }
 interface Timeline { from: number, step: number, points: number, charts: Chart[], events: Finding[], members: string[], notes: string[], latency?: Latency }

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )
 
@@ -157,10 +156,10 @@ func (f *Front) checkRegionExists(region string) error {
 
 // A viewFrame is a View encoded as JSON, which all readers share.
 type viewFrame struct {
-	number  int
-	at      time.Time
-	data    []byte
-	summary health.Summary
+	number   int
+	at       time.Time
+	data     []byte
+	complete bool // View.Complete
 }
 
 // Limits on calls of Dashboard.Look.
@@ -222,8 +221,7 @@ func (d *Dashboard) buildFrame(ctx context.Context, last *viewFrame) {
 	defer cancel()
 	view := d.Look(ctx)
 	view.addLoads(loads)
-	f.summary = health.Summary{Complete: view.Complete, SettingsDiffer: view.SettingsDiffer, Standalone: view.Standalone,
-		LinksMissing: len(view.Missing) > 0, Causes: view.Causes}
+	f.complete = view.Complete
 	data, _ := json.Marshal(view) // a View has only plain fields
 	// Take the time after Look has returned, so that a slow call is not followed immediately by the
 	// next.

@@ -24,10 +24,7 @@ func (b *dashboardHandler) health(w http.ResponseWriter, r *http.Request) {
 	last := b.frame
 	b.mu.Unlock()
 	if last != nil && r.URL.Query().Has("view") {
-		h.Status.Require(last.summary.Complete)
-		for i, t := range h.Tiles {
-			h.Tiles[i] = t.With(last.summary)
-		}
+		h.Require(last.complete)
 	}
 	// As in lateral status, a problem that all hosts share is shown once.
 	problems, warnings := h.Status.Distinct()

@@ -12,7 +12,6 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/secret"
-	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )
 
@@ -52,13 +51,13 @@ func TestHistoryRequests(t *testing.T) {
 func TestTilesAgreeWithTheView(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newNode().board(true)
-		f.Dashboard.Look = func(context.Context) View { return View{SettingsDiffer: true} }
+		f.Dashboard.Look = func(context.Context) View { return View{Complete: false} }
 		if _, err := f.Dashboard.currentFrame(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		f.Dashboard.History = history.New("a", "1", unlinked{})
 		body := ask(f.Handler(), "GET", "/dashboard/health?view", "").Body.String()
-		for _, want := range []string{`"level":2,"headline":"Incomplete"`, `"level":2,"headline":"Settings differ"`, `"level":0,"headline":"No problem"`} {
+		for _, want := range []string{`"level":2,"headline":"Incomplete"`, `"level":0,"headline":"No problem"`} {
 			if !strings.Contains(body, want) {
 				t.Errorf("no %s in %s", want, body)
 			}
@@ -68,14 +67,17 @@ func TestTilesAgreeWithTheView(t *testing.T) {
 
 // A problem other than a missing link is shown on the tile of its own topic, and not on the mesh tile.
 func TestTilesDoNotBlameTheNetwork(t *testing.T) {
-	for kind, headline := range map[string]string{health.MemoryRefusing: "Out of memory", cache.FaultUnwritable: "Writes refused"} {
+	for headline, st := range map[string]cache.Status{
+		"Out of memory":  {Memory: cache.MemoryStatus{Refusing: true}},
+		"Writes refused": {Regions: []cache.RegionStatus{{Region: "R", Ready: true, Unwritable: "x"}}},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newNode().board(true)
-			f.Dashboard.Look = func(context.Context) View { return View{Causes: []cache.Fault{{Kind: kind}}} }
+			f.Dashboard.Look = func(context.Context) View { return View{Complete: false} }
 			if _, err := f.Dashboard.currentFrame(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			f.Dashboard.History = history.New("a", "1", unlinked{})
+			f.Dashboard.History = history.New("a", "1", reporting{status: st})
 			body := ask(f.Handler(), "GET", "/dashboard/health?view", "").Body.String()
 			for _, want := range []string{`"title":"Mesh","level":0`, `"title":"Data loss","level":0`, `"title":"Requests","level":2,"headline":"` + headline} {
 				if !strings.Contains(body, want) {
@@ -85,3 +87,11 @@ func TestTilesDoNotBlameTheNetwork(t *testing.T) {
 		})
 	}
 }
+
+// reporting is a node without links that has the given status.
+type reporting struct {
+	unlinked
+	status cache.Status
+}
+
+func (r reporting) Status() cache.Status { return r.status }

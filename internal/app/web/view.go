@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )
 
@@ -24,7 +25,6 @@ type View struct {
 	Expected int           `json:"expected"` // the number of expected links
 	Present  int           `json:"present"`
 	Nodes    int           `json:"nodes"`
-	Warnings []Warning     `json:"warnings"`
 	Grids    []Grid        `json:"grids"`
 	Missing  []MissingView `json:"missing"`
 	Java     []JavaView    `json:"java"`
@@ -35,35 +35,18 @@ type View struct {
 	// Stable has one sentence per endpoint, which says up to when all members have all changes.
 	Stable []string `json:"stable"`
 
+	// Problems holds the conditions that the services of this host have or see, including those of level OK.
+	Problems []health.Problem `json:"problems,omitempty"`
+	Notes    []string         `json:"notes,omitempty"` // facts about tiers and Java nodes
+
 	// Order is the replication status of the service that serves the dashboard. It is nil if that
 	// service has no databases.
 	Order *cache.OrderStatus `json:"order,omitempty"`
 
-	// Causes lists the problems other than missing links that make Complete false. Each is shown on the
-	// tile of its topic. Without them, the mesh tile shows that the mesh is incomplete.
-	Causes []cache.Fault `json:"-"`
-
-	SettingsDiffer bool `json:"settings_differ,omitempty"` // hosts differ in a setting that affects what clients see
-	JavaNodes      int  `json:"java_nodes,omitempty"`      // connected Java processes, in addition to Nodes
-	Standalone     bool `json:"standalone,omitempty"`      // none of the queried nodes accepts peers
-	Redis          bool `json:"redis,omitempty"`           // the nodes have only Redis databases, so the page uses Redis terms
-}
-
-// The kinds of warnings.
-const (
-	WarnSecret   = "secret"   // any host that reaches an endpoint may join
-	WarnLoopback = "loopback" // there is no secret, but only this machine can connect
-	WarnMemory   = "memory"   // a service is at its memory limit
-	WarnNote     = "note"
-	WarnRemark   = "remark" // settings differ, but harmlessly
-	WarnFault    = "fault"  // a cache.Fault: the mesh is not complete
-)
-
-// A Warning is a message that the dashboard shows at the top of the page.
-type Warning struct {
-	Kind string `json:"kind"`
-	Text string `json:"text"`
-	ID   string `json:"id,omitempty"` // identifies a warning whose text keeps changing
+	JavaNodes  int  `json:"java_nodes,omitempty"` // connected Java processes, in addition to Nodes
+	Loopback   bool `json:"loopback,omitempty"`   // an endpoint has no secret, but only this machine can connect
+	Standalone bool `json:"standalone,omitempty"` // none of the queried nodes accepts peers
+	Redis      bool `json:"redis,omitempty"`      // the nodes have only Redis databases, so the page uses Redis terms
 }
 
 // A Grid is one discovery group as a matrix: Rows[i][j] is the link from member i to member j.

@@ -4,10 +4,12 @@ package web
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/history"
 )
@@ -17,58 +19,79 @@ import (
 // all services of a host. m is the result of lateral.Node.Mesh.
 //
 //	Look: func(context.Context) web.View { return web.NodeView(n.Status(), n.Mesh()) }
-func NodeView(st cache.Status, m cache.MeshStatus) View {
-	v := View{Now: st.Now.UTC(), Host: st.Host, Service: st.Service, Version: st.Version, Complete: m.Complete, Expected: m.Expected, Present: m.Present, Nodes: m.Nodes,
-		Warnings: FaultWarnings(m.Faults), Grids: []Grid{}, Missing: []MissingView{}, Java: []JavaView{}, Losses: []LossView{}, Disputes: []DisputeView{}, Hosts: []HostView{}, Regions: []RegionView{}, Stable: []string{}}
-	v.SettingsDiffer, v.Causes = health.SettingsDiffer(m.Faults), m.Faults
-	v.JavaNodes = m.JavaNodes
-	v.AddJava(&st)
-	v.Order = st.Order
+func NodeView(st cache.Status, m cache.MeshStatus) View { return ViewOf(health.Of(st), m) }
+
+// ViewOf builds a View from the services of a host, of which the first serves the dashboard. m is
+// their mesh.
+func ViewOf(host *health.Cluster, m cache.MeshStatus) View {
+	own := &host.Nodes[0]
+	v := View{Now: own.Now.UTC(), Host: own.Host, Service: own.Service, Version: own.Version, Order: own.Order,
+		Expected: m.Expected, Present: m.Present, Nodes: m.Nodes, JavaNodes: m.JavaNodes, Problems: host.Problems(),
+		Redis: health.NounsOf(host.Nodes...) == textfmt.Redis, Standalone: health.AllStandalone(host.Nodes),
+		Grids: []Grid{}, Missing: []MissingView{}, Java: []JavaView{}, Losses: []LossView{}, Disputes: []DisputeView{}, Regions: []RegionView{}, Stable: []string{}}
+	v.Complete = m.Complete && !slices.ContainsFunc(v.Problems, func(p health.Problem) bool { return p.Condition().Unsettled })
+	reports := newLinkReports(host.Nodes)
+	for _, g := range host.Groups() {
+		v.addGroup(g, reports.grid(g))
+	}
 	for _, l := range m.Missing {
-		v.Missing = append(v.Missing, MissingView{From: health.PartyName(l.From), To: health.PartyName(l.To), Reason: l.Reason, Remedy: "run lateral doctor on both hosts"})
+		v.Missing = append(v.Missing, MissingView{From: health.PartyName(l.From), To: health.PartyName(l.To), Reason: l.Reason,
+			Remedy: "check that both ends are running. " + health.LinkRemedy})
 	}
-	for i := range st.Endpoints {
-		e := &st.Endpoints[i]
-		switch s := e.Security; {
-		case e.Standalone: // a standalone endpoint has no port to protect
-		case s.Open != "":
-			v.Warnings = append(v.Warnings, Warning{Kind: WarnSecret, Text: "endpoint " + e.Endpoint + ": " + s.Open})
-		case len(s.Secrets) == 0 && s.CertFile == "":
-			v.Warnings = append(v.Warnings, Warning{Kind: WarnLoopback, Text: "endpoint " + e.Endpoint + ": no cluster secret; only this machine can connect"})
-		}
-		// Add the endpoint's link matrix, and add up each member's links in the table of hosts.
-		g := gridOf(e)
-		v.Grids = append(v.Grids, g)
-		for k, member := range e.Members {
-			s := v.service(cmp.Or(member.Host, member.Addr), cmp.Or(member.Service, "?"), member.PID)
-			s.Node = member.Node
-			s.Endpoints = append(s.Endpoints, strings.TrimSpace(member.Endpoint+" "+member.Addr))
-			s.Up, s.Want, s.Stale, s.Heard = s.Up+g.Members[k].Up, s.Want+g.Members[k].Want, s.Stale || member.Stale, member.Heard.UTC()
+	for _, l := range m.Links {
+		if l.Protocol != "mesh" {
+			v.Java = append(v.Java, JavaView{From: health.PartyName(l.From), To: health.PartyName(l.To), Protocol: l.Protocol, Direction: l.Direction, Changes: l.Lag.Changes, Lag: l.Lag.Millis})
 		}
 	}
-	own := v.service(st.Host, st.Service, st.PID)
-	own.Asked, own.Version, own.Started, own.Unready = true, st.Version, st.Started.UTC(), health.Unready(&st)
-	for i := range st.Regions {
-		v.Regions = append(v.Regions, NodeRegion(&st, &st.Regions[i]))
+	for i := range host.Nodes {
+		v.addNode(&host.Nodes[i], i == 0)
+	}
+	for _, name := range slices.Sorted(maps.Keys(host.Unanswered)) {
+		v.service(own.Host, name, anyPID).Error = host.Unanswered[name].Error()
 	}
 	return v
 }
 
-// FaultWarnings returns the warnings of a View for the faults of a mesh.
-func FaultWarnings(faults []cache.Fault) []Warning {
-	list := []Warning{}
-	for _, f := range faults {
-		list = append(list, Warning{Kind: WarnFault, Text: f.Text})
+// addGroup adds the link matrix of a group, and adds up each member's links in the table of hosts.
+func (v *View) addGroup(g health.Group, grid Grid) {
+	if !g.Standalone {
+		v.Grids = append(v.Grids, grid)
 	}
-	return list
+	for i, m := range g.Members {
+		s := v.service(cmp.Or(m.Host, m.Addr), cmp.Or(m.Service, "?"), m.PID)
+		s.Node, s.Stale = m.Node, s.Stale || m.Stale
+		s.Endpoints = append(s.Endpoints, strings.TrimSpace(m.Endpoint+" "+m.Addr))
+		s.Up += grid.Members[i].Up
+		s.Want += grid.Members[i].Want
+		if m.Heard.After(s.Heard) {
+			s.Heard = m.Heard.UTC()
+		}
+	}
 }
 
-// NodeRegion builds the RegionView of r, a region of the node whose status is st.
-func NodeRegion(st *cache.Status, r *cache.RegionStatus) RegionView {
+// addNode adds what only a service itself knows. here is set for the service that serves the dashboard.
+func (v *View) addNode(st *cache.Status, here bool) {
+	s := v.service(st.Host, st.Service, st.PID)
+	s.Asked, s.Version, s.Started, s.Unready = true, st.Version, st.Started.UTC(), health.Unready(st)
+	v.AddJava(st)
+	v.Loopback = v.Loopback || slices.ContainsFunc(st.Endpoints, reliesOnLoopback)
+	for i := range st.Regions {
+		v.Regions = append(v.Regions, regionView(st, &st.Regions[i], here))
+	}
+}
+
+// reliesOnLoopback reports whether an endpoint has no secret, and admits only the processes of this machine.
+func reliesOnLoopback(e cache.EndpointStatus) bool {
+	s := e.Security
+	return !e.ListenOnly && !e.Standalone && s.Open == "" && len(s.Secrets) == 0 && s.CertFile == "" && s.Java == ""
+}
+
+func regionView(st *cache.Status, r *cache.RegionStatus, here bool) RegionView {
 	x := r.Stats
-	v := RegionView{Region: r.Region, Service: st.Host + "/" + st.Service, Here: true, Mode: r.Mode, Elements: r.Elements, MaxObjects: r.MaxObjects, Bytes: r.Bytes,
+	v := RegionView{Region: r.Region, Service: st.Host + "/" + st.Service, Here: here, Mode: r.Mode, Elements: r.Elements, MaxObjects: r.MaxObjects, Bytes: r.Bytes,
 		Hits: x.Hits + x.AuxHits, Gets: history.Reads(&x), Evictions: x.Evictions, Expired: x.Expired + x.Shrunk,
 		StaleMost: r.StaleMost, StaleNow: r.StaleNow, Unready: r.Unready}
+	v.Trouble, v.Remarkable = strings.Join(health.RegionTrouble(r), ", "), health.Remarkable(r)
 	v.Size, v.Limit = health.SizeOf(st, r)
 	if kept := st.Persistence; kept != nil {
 		v.Persists = slices.Contains(kept.Regions, r.Region)
@@ -87,68 +110,20 @@ func NodeRegion(st *cache.Status, r *cache.RegionStatus) RegionView {
 	return v
 }
 
+// anyPID matches any process. It is used for a service that did not answer, whose PID is unknown.
+const anyPID = -1
+
 // service returns the entry for a process in v.Hosts, adding the host and the process if necessary.
 func (v *View) service(host, name string, pid int) *ServiceView {
-	i := slices.IndexFunc(v.Hosts, func(h HostView) bool { return h.Name == host })
-	if i < 0 {
-		i = len(v.Hosts)
-		v.Hosts = append(v.Hosts, HostView{Name: host})
+	i, found := slices.BinarySearchFunc(v.Hosts, host, func(h HostView, name string) int { return strings.Compare(h.Name, name) })
+	if !found {
+		v.Hosts = slices.Insert(v.Hosts, i, HostView{Name: host})
 	}
 	h := &v.Hosts[i]
-	k := slices.IndexFunc(h.Services, func(s ServiceView) bool { return s.Name == name && s.PID == pid })
+	k := slices.IndexFunc(h.Services, func(s ServiceView) bool { return s.Name == name && (s.PID == pid || pid == anyPID) })
 	if k < 0 {
 		k = len(h.Services)
-		h.Services = append(h.Services, ServiceView{Name: name, PID: pid, Endpoints: []string{}})
+		h.Services = append(h.Services, ServiceView{Name: name, PID: max(pid, 0), Endpoints: []string{}})
 	}
 	return &h.Services[k]
-}
-
-// gridOf builds the link matrix of an endpoint's group from what its members report.
-func gridOf(e *cache.EndpointStatus) Grid {
-	// A link counts as up if either end reports it.
-	linked := map[[2]string]bool{}
-	link := func(a, b string) { linked[[2]string{a, b}], linked[[2]string{b, a}] = true, true }
-	for _, row := range e.Matrix {
-		for _, id := range row.Up {
-			link(row.ID, id)
-		}
-	}
-	own := map[string]*cache.LinkStatus{}
-	for i := range e.Links {
-		link(e.ID, e.Links[i].PeerID)
-		own[e.Links[i].PeerID] = &e.Links[i]
-	}
-	g := Grid{Cluster: e.Cluster, Group: e.Group, Members: []GridMember{}}
-	for i, m := range e.Members {
-		gm := GridMember{Name: health.PartyName(health.MemberParty(m)), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: m.ID == e.ID}
-		row := make([]Cell, len(e.Members))
-		for j, o := range e.Members {
-			c := Cell{State: CellMissing}
-			switch {
-			case i == j:
-				c.State = CellSelf
-			case linked[[2]string{m.ID, o.ID}]:
-				c = Cell{State: CellUp, Protocol: "mesh"}
-				// Only this endpoint's own links have a known lag.
-				if l := own[o.ID]; m.ID == e.ID && l != nil {
-					c.Lag, c.Changes = &l.Lag.Millis, l.Lag.Changes
-				}
-			case !m.Receive && !o.Receive && m.ID != "" && o.ID != "":
-				c.State = CellNone
-			}
-			if c.State == CellUp {
-				gm.Up++
-			}
-			if c.State == CellUp || c.State == CellMissing {
-				gm.Want++
-			}
-			row[j] = c
-		}
-		g.Present, g.Expected = g.Present+gm.Up, g.Expected+gm.Want
-		if g.Members = append(g.Members, gm); len(e.Members) <= MaxGrid {
-			g.Rows = append(g.Rows, row)
-		}
-	}
-	g.Present, g.Expected = g.Present/2, g.Expected/2 // each link was counted from both ends
-	return g
 }

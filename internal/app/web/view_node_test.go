@@ -35,7 +35,7 @@ func TestNodeView(t *testing.T) {
 		}
 		grid = append(grid, line)
 	}
-	if got, want := strings.Join(grid, "; "), "h/a E: self up(9,7) up(0,0); h/b E: up self missing; h/c E: up missing self"; got != want {
+	if got, want := strings.Join(grid, "; "), "h/a E: self up(9,7) up(0,0); h/b E: up(0,0) self missing; h/c E: up(0,0) missing self"; got != want {
 		t.Errorf("link matrix = %s\nwant %s", got, want)
 	}
 	if g := v.Grids[0]; g.Present != 2 || g.Expected != 3 || v.Complete {
@@ -44,8 +44,8 @@ func TestNodeView(t *testing.T) {
 	if len(v.Hosts) != 1 || len(v.Hosts[0].Services) != 3 || !v.Hosts[0].Services[0].Asked || v.Hosts[0].Services[1].Up != 1 {
 		t.Errorf("hosts = %+v, want one host with three services: the first queried, the second with one link", v.Hosts)
 	}
-	if len(v.Missing) != 1 || v.Missing[0].From != "h/b E" || len(v.Warnings) != 1 || v.Warnings[0].Kind != WarnLoopback {
-		t.Errorf("missing links %+v, warnings %+v; want one link from h/b E and a loopback warning", v.Missing, v.Warnings)
+	if len(v.Missing) != 1 || v.Missing[0].From != "h/b E" || !v.Loopback {
+		t.Errorf("missing links %+v, loopback %t; want one link from h/b E, and true", v.Missing, v.Loopback)
 	}
 	if r := v.Regions[0]; r.Gets != 7 || r.Hits != 6 || r.Lag != 8 || r.Changes != 4 || !r.Here {
 		t.Errorf("region = %+v, want a local region with 7 gets, 6 hits, lag 8 and 4 changes", r)

@@ -10,19 +10,9 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// FindingOf converts a health problem of a running service into a finding.
-func FindingOf(p health.Problem) Finding {
-	return Finding{Code: p.Code, Severity: Severity(p.Condition().LevelIn(health.InDoctor)),
-		Saw: p.LocalText, Why: p.Why, Do: p.Remedy, Details: p.Details, About: p.About}
-}
-
 // faultFinding converts a fault that a member reports into a finding.
 func faultFinding(fault cache.Fault, member string) Finding {
-	f := FindingOf(health.Lookup(fault.Kind).Describe(health.Problem{Text: fault.Text, Subject: cmp.Or(fault.Region, member)}))
-	// A newer member may report a condition that this build does not know, so report at least a
-	// warning.
-	f.Severity = max(f.Severity, Warning)
-	return f
+	return FindingOf(health.Lookup(fault.Kind).Describe(health.Problem{Text: fault.Text, Subject: cmp.Or(fault.Region, member)}))
 }
 
 // addFaults appends the faults that the members report to the given findings, which are about

@@ -108,6 +108,8 @@ type Options struct {
 	// Last are additional checks that are reported after "peers", because an unreachable peer may
 	// explain their findings.
 	Last []Check
+	// Verdict holds the problems that the running services report. Each is listed under its Check.
+	Verdict []Finding
 	// Standalone skips the interfaces check. Set it if no service links with other services.
 	Standalone bool
 	// NoJava skips the hostname check, which matters only for Java nodes.
@@ -126,11 +128,11 @@ func Run(ctx context.Context, o Options) Report {
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	return runAll(ctx, buildChecks(o, realMachine(ctx)))
+	return runAll(ctx, buildChecks(o, realMachine(ctx)), o.Verdict...)
 }
 
 // runAll runs the checks concurrently, and reports their findings in the order of checks.
-func runAll(ctx context.Context, checks []Check) Report {
+func runAll(ctx context.Context, checks []Check, verdict ...Finding) Report {
 	results := make([]chan []Finding, len(checks))
 	for i, c := range checks {
 		results[i] = make(chan []Finding, 1)
@@ -138,10 +140,7 @@ func runAll(ctx context.Context, checks []Check) Report {
 	}
 	var all []Finding
 	for i, c := range checks {
-		for _, f := range awaitFindings(ctx, results[i]) {
-			f.Check = c.Name
-			all = append(all, f)
-		}
+		all = append(all, withVerdict(c.Name, awaitFindings(ctx, results[i]), verdict)...)
 	}
 	r := newReport(checks, all)
 	// If no other host was heard, all other findings describe only this host, so say that first.
@@ -218,6 +217,12 @@ func buildChecks(o Options, m machine) []Check {
 		checks = append(checks, Check{Name: "peers", DependsOn: []string{"interfaces", "peer-names"}, Run: s.checkPeers})
 	}
 	checks = append(checks, o.Last...)
+	// The verdict's problems are listed even if this host has nothing else to examine for their check.
+	for _, f := range o.Verdict {
+		if !slices.ContainsFunc(checks, func(c Check) bool { return c.Name == f.Check }) {
+			checks = append(checks, Check{Name: f.Check, Run: func(context.Context) []Finding { return nil }})
+		}
+	}
 	if !o.NoJava {
 		checks = append(checks, Check{Name: "hostname", DependsOn: []string{"interfaces"}, Run: s.checkHostname})
 	}

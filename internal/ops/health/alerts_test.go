@@ -51,7 +51,7 @@ func ruleOf(c *Condition) alertRule {
 		expr += " unless on (job) " + someHostIsDown
 	}
 	p := c.Describe(Problem{Subject: "NAME"})
-	return alertRule{name, expr, c.Delay, c.LevelIn(InAlerts), c.Headline,
+	return alertRule{name, expr, c.Delay, c.Level, c.Headline,
 		"lateral status has the details. Why it matters: " + p.Why + ". What to do: " + p.RemedyLine() + "."}
 }
 
@@ -59,7 +59,7 @@ func ruleOf(c *Condition) alertRule {
 func rulesOf(conditions []*Condition) (rules []alertRule) {
 	var failing []string
 	for _, c := range conditions {
-		if !c.ShownIn(InAlerts) {
+		if !c.HasAlert() || c.Code == TooFewNodes { // only the flag --nodes of a command finds too few nodes
 			continue
 		}
 		rules = append(rules, ruleOf(c))

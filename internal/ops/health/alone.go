@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // OnOneHost reports whether all of the nodes are on one host, and know no Lateral or Java peer on any
@@ -64,6 +65,14 @@ func findAlone(n *cache.Status, report func(Problem)) {
 	hasList := n.Order != nil && len(n.Order.Hosts) > 1
 	missesPeer := slices.ContainsFunc(n.Endpoints, func(e cache.EndpointStatus) bool { return len(e.MissingPeers) > 0 })
 	if !hasList && !missesPeer && slices.ContainsFunc(n.Endpoints, searches) && OnOneHost(*n) {
-		report(Problem{})
+		report(aloneProblem(n))
 	}
+}
+
+func aloneProblem(n *cache.Status) Problem {
+	if slices.ContainsFunc(n.Endpoints, func(e cache.EndpointStatus) bool { return e.Group != "" }) {
+		return Problem{}
+	}
+	return Problem{Text: textfmt.Host(nodeName(n)) + " has heard no other host, and discovery is off",
+		Remedy: "comment out TcpServers and set UdpDiscoveryEnabled=true, or list another host in TcpServers"}
 }

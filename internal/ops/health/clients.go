@@ -96,7 +96,7 @@ var clientConditions = []*Condition{
 		Find: findPathFailures(false),
 	},
 	{
-		Code: "client-path-unknown", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Client port untested", Only: InMesh | InOverview | InDoctor,
+		Code: "client-path-unknown", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Client port untested",
 		Sentence: "{node} cannot test {value}",
 		Why:      "no host reaches an announced address. That is usual behind NAT, but then a wrong address goes unnoticed",
 		Remedy:   "try the address from a client's machine. If it works there, start the hosts with --announce-check no",

@@ -29,15 +29,15 @@ const doClocks = "check that all hosts use the same NTP servers: timedatectl tim
 
 var clockConditions = []*Condition{
 	{
-		Code: "clock-wrong", Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "A clock is wrong", Check: "clock", Only: InMesh | InOverview | InAlerts,
+		Code: "clock-wrong", Level: Warning, Relative: true, Topic: TopicAgreement, Headline: "A clock is wrong", Check: "clock",
 		Delay:    5 * time.Minute,
 		Sentence: "the clock of {subject} is {value}",
 		Why:      "TTLs are not affected, but programs on a host with a wrong clock send wrong absolute times",
 		Remedy:   doClocks,
-		Find:     findWrongClocks,
+		Find:     findSkews(clockSkewSevere),
 	},
 	{
-		Code: "clock-refused", Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Clock is wrong", Check: "clock", Only: InDoctor | InAlerts,
+		Code: "clock-refused", Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Clock is wrong", Check: "clock",
 		Sentence: "no link of {subject}: {value}",
 		Why:      whyClocks,
 		Remedy:   doClocks + "\nand restart services that wrote while their clock was ahead",
@@ -45,47 +45,20 @@ var clockConditions = []*Condition{
 		Delay:    time.Minute,
 	},
 	{
-		Code: "clock-skew", Level: Warning, Relative: true, Advisory: true, Topic: TopicAgreement, Headline: "Clocks differ", Check: "clock", Only: InDoctor | InAlerts,
+		Code: "clock-skew", Level: Warning, Relative: true, Advisory: true, Topic: TopicAgreement, Headline: "Clocks differ", Check: "clock",
 		Sentence: "the clock of {subject} is {value}",
 		Why:      whyClocks,
 		Remedy:   doClocks,
-		Find:     findSkews,
+		Find:     findSkews(clockSkewWarning),
 		Delay:    5 * time.Minute,
 	},
 	{
-		Code: Skewed, Level: Failure, Topic: TopicLoss, Headline: "Changes rejected", Only: InOverview | InDoctor | InAlerts, Lenient: InDoctor,
+		Code: Skewed, Level: Failure, Topic: TopicLoss, Headline: "Changes rejected",
 		Sentence: "{region} rejects changes of a peer",
 		Why:      "the writer's clock is more than MaxClockSkew ahead",
 		Remedy:   "synchronise the clocks; lateral doctor --cluster shows their offsets",
 		Sampled:  true, Linger: 5 * time.Second,
 	},
-}
-
-// findWrongClocks reports linked hosts whose clocks differ from this host's by more than
-// clockSkewSevere. If there are several other hosts and all of them differ, it blames this host's
-// clock instead.
-func findWrongClocks(c *Cluster, report func(Problem)) {
-	skews, why := Skews(c.Nodes), ""
-	if slices.ContainsFunc(c.Nodes, func(st cache.Status) bool { return st.Order == nil }) {
-		why = whyClocks
-	}
-	off := hostsSkewedBeyond(skews, clockSkewSevere)
-	if len(off) > 1 && len(off) == len(skews) {
-		report(Problem{About: off, Why: why, Text: ownClockText(skews, off)})
-		return
-	}
-	for _, host := range off {
-		report(Problem{Subject: host, About: []string{host}, Why: why, Value: AheadOf(skews[host].Round(time.Second)) + " this host's"})
-	}
-}
-
-// hostsSkewedBeyond returns the sorted names of the hosts whose clock difference exceeds limit.
-func hostsSkewedBeyond(skews map[string]time.Duration, limit time.Duration) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(skews)), func(host string) bool { return skews[host].Abs() <= limit })
-}
-
-func ownClockText(skews map[string]time.Duration, off []string) string {
-	return fmt.Sprintf("this host's clock differs from those of all %d other hosts: that of %s is %s it", len(off), off[0], AheadOf(skews[off[0]]))
 }
 
 func findRefusedClocks(c *Cluster, report func(Problem)) {
@@ -96,25 +69,32 @@ func findRefusedClocks(c *Cluster, report func(Problem)) {
 	}
 }
 
-// findSkews reports linked hosts whose clocks differ from this host's by more than
-// clockSkewWarning. If there are several other hosts and all of them differ, it blames this host's
-// clock. If some hosts agree with this host, the remedy is to set the clocks of the rest.
-func findSkews(c *Cluster, report func(Problem)) {
-	skews := Skews(c.Nodes)
-	off := hostsSkewedBeyond(skews, clockSkewWarning)
-	agreeing := len(skews) - len(off)
-	if len(off) > 1 && agreeing == 0 {
-		report(Problem{About: off, Text: ownClockText(skews, off)})
-		return
-	}
-	for _, host := range off {
-		p := Problem{Subject: host, About: []string{host}, Value: AheadOf(skews[host]) + " this host's"}
-		if agreeing > 0 {
-			p.Value += fmt.Sprintf(", with which %d of %d other hosts agree", agreeing, len(skews))
-			p.Remedy = "on " + host + ", set the clock: chronyc makestep, or timedatectl set-ntp true\n" + doClocks
-			p.Elsewhere = true
+// findSkews returns a Finder for the linked hosts whose clocks differ from this host's by more than
+// limit. If there are several other hosts and all of them differ, it blames this host's clock. If
+// some hosts agree with this host, the remedy is to set the clocks of the rest.
+func findSkews(limit time.Duration) Finder {
+	return func(c *Cluster, report func(Problem)) {
+		skews, why := Skews(c.Nodes), ""
+		// Without databases, a wrong clock does more harm than the row of clock-wrong says.
+		if slices.ContainsFunc(c.Nodes, func(st cache.Status) bool { return st.Order == nil }) {
+			why = whyClocks
 		}
-		report(p)
+		off := slices.DeleteFunc(slices.Sorted(maps.Keys(skews)), func(host string) bool { return skews[host].Abs() <= limit })
+		agreeing := len(skews) - len(off)
+		if len(off) > 1 && agreeing == 0 {
+			report(Problem{About: off, Why: why,
+				Text: fmt.Sprintf("this host's clock differs from those of all %d other hosts: that of %s is %s it", len(off), off[0], AheadOf(skews[off[0]]))})
+			return
+		}
+		for _, host := range off {
+			p := Problem{Subject: host, About: []string{host}, Why: why, Value: AheadOf(skews[host]) + " this host's"}
+			if agreeing > 0 {
+				p.Value += fmt.Sprintf(", with which %d of %d other hosts agree", agreeing, len(skews))
+				p.Remedy = "on " + host + ", set the clock: chronyc makestep, or timedatectl set-ntp true\n" + doClocks
+				p.Elsewhere = true
+			}
+			report(p)
+		}
 	}
 }
 
@@ -139,8 +119,12 @@ func Skews(running []cache.Status) map[string]time.Duration {
 
 // AheadOf formats a clock difference for use in a sentence: "5s ahead of" or "5s behind".
 func AheadOf(d time.Duration) string {
-	if d < 0 {
-		return (-d).Round(time.Millisecond).String() + " behind"
+	unit := time.Millisecond
+	if d.Abs() > clockSkewSevere {
+		unit = time.Second
 	}
-	return d.Round(time.Millisecond).String() + " ahead of"
+	if d < 0 {
+		return (-d).Round(unit).String() + " behind"
+	}
+	return d.Round(unit).String() + " ahead of"
 }

@@ -14,7 +14,7 @@ import (
 type Cluster struct {
 	Nodes []cache.Status
 
-	// The following fields are set only by a command that queries the services.
+	// The following fields are set only by OfHost.
 	Unanswered map[string]error // the error of each service that did not answer
 	Wanted     int              // the minimum number of nodes that must be known (--nodes)
 	Isolated   int              // how many of Nodes know no peer
@@ -28,6 +28,12 @@ type Cluster struct {
 // Of returns a Cluster for the given node statuses.
 func Of(nodes ...cache.Status) *Cluster { return &Cluster{Nodes: nodes} }
 
+// OfHost returns a Cluster for all services of a host. nodes holds the status of the services that
+// answered, and unanswered the errors of the rest. wanted is the minimum number of nodes, or 0.
+func OfHost(nodes []cache.Status, unanswered map[string]error, wanted int) *Cluster {
+	return &Cluster{Nodes: expectIsolated(nodes), Unanswered: unanswered, Wanted: wanted, Isolated: countIsolated(nodes)}
+}
+
 // Links returns the links that are up and the links that are missing. Unlike Mesh, it does not fill
 // in faults and notes.
 func (c *Cluster) Links() cache.MeshStatus {
@@ -38,8 +44,12 @@ func (c *Cluster) Links() cache.MeshStatus {
 }
 
 // Problems returns every problem that can be found in the nodes' status, in the order of
-// Conditions.
-func (c *Cluster) Problems() []Problem { return c.Select(func(*Condition) bool { return true }) }
+// Conditions, followed by the missing links.
+func (c *Cluster) Problems() []Problem {
+	all := Report{Problems: c.Select(func(*Condition) bool { return true })}
+	all.addMissingLinks(c)
+	return all.Problems
+}
 
 // Select returns the problems of the conditions for which wanted returns true.
 func (c *Cluster) Select(wanted func(*Condition) bool) (list []Problem) {
@@ -65,12 +75,10 @@ func (c *Cluster) Mesh() cache.MeshStatus {
 	return st
 }
 
-// isFaultOrNote reports whether c belongs in the faults or notes of a MeshStatus. All faults do. Of
-// the other conditions that lateral mesh shows, those that make a service unready or set Unsettled
-// do not, because lateral mesh lists them separately, at the end.
-func isFaultOrNote(c *Condition) bool {
-	return c.Fault || (c.ShownIn(InMesh) && c.Unready == "" && !c.Unsettled)
-}
+// isFaultOrNote reports whether c belongs in the faults or notes of a MeshStatus. All faults do.
+// Other conditions that make a service unready or set Unsettled do not, because lateral mesh lists
+// them separately, at the end.
+func isFaultOrNote(c *Condition) bool { return c.Fault || (c.Unready == "" && !c.Unsettled) }
 
 // Mesh is short for Of(nodes...).Mesh().
 func Mesh(nodes ...cache.Status) cache.MeshStatus { return Of(nodes...).Mesh() }

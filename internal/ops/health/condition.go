@@ -92,11 +92,6 @@ type Condition struct {
 	// Check is the lateral doctor check that lists the condition. The default is "health".
 	Check string
 
-	// Only, if not zero, restricts the condition to these outputs. Lenient lists the outputs that
-	// show a failure as a warning. Both exist to preserve exit statuses and alerts that operators
-	// rely on; a new condition needs neither.
-	Only, Lenient Outputs
-
 	// obstacle is true if the condition is a reason why its node serves no database, such as the
 	// lack of a quorum; see cache.OrderStatus.Obstacle.
 	obstacle bool
@@ -115,36 +110,16 @@ const (
 	Failure
 )
 
-// Outputs is a set of the commands and views that show conditions, for Condition.Only and
-// Condition.Lenient. A Status, the health metric and the JSON of lateral mesh have no bit here,
-// because conditions cannot be hidden from them.
-type Outputs uint8
-
-// The outputs.
-const (
-	InMesh     Outputs = 1 << iota // the faults and notes of lateral mesh and of the dashboard
-	InDoctor                       // lateral doctor
-	InOverview                     // the tiles and findings of the dashboard and of lateral top
-	InAlerts                       // the rules in contrib/prometheus
-)
-
-// ShownIn reports whether an output shows the condition.
-func (c *Condition) ShownIn(o Outputs) bool { return c.Only == 0 || c.Only&o != 0 }
-
 // Fails reports whether the condition makes a cluster unhealthy, once its Grace is over.
 func (c *Condition) Fails() bool { return c.Level > OK && !c.Advisory }
 
+// HasAlert reports whether Prometheus has a rule for the condition. A condition that leaves the
+// cluster healthy has a rule only if its row gives a Delay or an AlertName.
+func (c *Condition) HasAlert() bool { return c.Fails() || c.Delay > 0 || c.AlertName != "" }
+
 // IsBriefEvent reports whether a single occurrence of the sampled event raises the alert. Such an
 // event may be over before Prometheus scrapes the node.
-func (c *Condition) IsBriefEvent() bool { return c.Linger > 0 && c.Delay == 0 && c.ShownIn(InAlerts) }
-
-// LevelIn returns the severity with which an output shows the condition.
-func (c *Condition) LevelIn(o Outputs) Level {
-	if c.Lenient&o != 0 {
-		return min(c.Level, Warning)
-	}
-	return c.Level
-}
+func (c *Condition) IsBriefEvent() bool { return c.Linger > 0 && c.Delay == 0 && c.HasAlert() }
 
 // Lookup returns the condition with the given code. For an unknown code, which a newer peer may
 // send, it returns an empty condition.

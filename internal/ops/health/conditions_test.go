@@ -130,7 +130,7 @@ var examples = map[string]struct {
 		"clients cannot fail over to a/s, because it has no password"},
 	"client-path":         {failingPath(false), "a/s cannot use the Redis port that b/s announces, b:1: x"},
 	"client-path-unknown": {failingPath(true), "a/s cannot test the Redis port that b/s announces, b:1: x"},
-	"no-other-host":       {ofEndpoint(cache.EndpointStatus{Members: []cache.Member{{Host: "a"}}}), "a/s has heard no other host"},
+	"no-other-host":       {ofEndpoint(cache.EndpointStatus{Members: []cache.Member{{Host: "a"}}}), "a/s has heard no other host, and discovery is off"},
 	"region-split":        {splitRegion(), "a/s and b/s exchange no changes of region R: UdpDiscoveryPort is 1 on a/s, but 2 on b/s"},
 	"same-identity":       {clonedHost(), "host is a on both 10.0.0.1 and 10.0.0.2"},
 	"open-beside-password": {cache.Status{Access: cache.ClientAccess{Password: true}, Endpoints: []cache.EndpointStatus{{Security: cache.Security{Open: "x"}}}},
@@ -189,7 +189,6 @@ var examples = map[string]struct {
 	"certificate-expired": {ofCertificateUntil(-time.Hour), "a/s: TLS for peers: the certificate x is no longer valid: it expired at 2030-01-01T11:00:00Z"},
 	"clock-wrong": {cache.Status{Order: &cache.OrderStatus{}, Endpoints: ofLink(cache.LinkStatus{Skew: time.Hour}).Endpoints},
 		"the clock of b is 1h0m0s ahead of this host's"},
-	"no-witness":         {ofOrder(cache.OrderStatus{Hosts: []cache.HostStatus{{State: cache.HostCurrent}, {State: cache.HostCurrent}}}), "the two hosts have no witness"},
 	"host-diverged":      {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleDiverged}), "a/s has writes that its cluster lacks, and keeps them in its data directory"},
 	"diverged-host-runs": {ofOrder(cache.OrderStatus{DivergedHosts: []string{"b/s"}}), "host b/s has returned with writes that the cluster lacks"},
 	"rival-cluster":      {ofOrder(cache.OrderStatus{RivalHosts: []string{"b/s"}}), "host b/s serves a second cluster, because both sides of a partition have taken over"},
@@ -197,7 +196,6 @@ var examples = map[string]struct {
 		"a/s has started from files that lack writes, and waits for the hosts that may have them"},
 	"host-unrelated": {ofOrder(cache.OrderStatus{Obstacle: cache.ObstacleUnrelated}),
 		"a/s belongs to a second cluster of the same name, with different data"},
-	"down":          {unlinked("x"), "0 of 1 links are up"},
 	"stopping":      {cache.Status{Stopping: true}, "a/s: it is stopping, and is handing over its sessions"},
 	"separated":     {ofEndpoint(cache.EndpointStatus{Apart: "x"}), "a/s: x"},
 	"loading":       {ofRegion(cache.RegionStatus{Unready: "x"}), "a/s: region R: x"},
@@ -246,7 +244,7 @@ func TestHealthyNodesHaveNoProblems(t *testing.T) {
 // TestRows checks that each condition has the fields it needs to appear correctly in every output.
 func TestRows(t *testing.T) {
 	alerts := map[string]bool{"LateralDown": true, "LateralUnhealthy": true}
-	checks := []string{"", "clock", "disk-tier", "links", "memory", "persistence", "regions", "remote-tier", "security", CheckSQLWitness}
+	checks := []string{"", "clock", "disk-tier", CheckLinks, "memory", "persistence", "regions", "remote-tier", "security", CheckSQLWitness}
 	for _, c := range Conditions {
 		demand := func(ok bool, what string) {
 			if !ok {
@@ -259,16 +257,14 @@ func TestRows(t *testing.T) {
 		demand(!c.Advisory || (c.Level == Warning && c.Unready == "" && !c.Fault && !c.Unsettled), "to fail the status, as it fails another check")
 		demand(c.Level > OK || (c.Unready == "" && !c.Fault && !c.Unsettled), "a Level that fails the status")
 		demand(Lookup(c.Code) == c, "a code of its own")
-		if c.ShownIn(InAlerts) {
+		if c.HasAlert() {
 			demand(!alerts[ruleOf(c).name], "an alert name of its own")
 			alerts[ruleOf(c).name] = true
 		}
-		// Only a command can find too few nodes, by its flag --nodes.
-		demand(c.ShownIn(InAlerts) || (c.AlertName == "" && (!c.Fails() || c.Code == TooFewNodes)), "InAlerts")
 		demand(c.Find != nil || (c.Unready == "" && !c.Fault && !c.Unsettled), "Find for its effects")
-		demand(c.Find != nil || c.Sampled || c.Code == Incomplete, "Find or Sampled") // Status.Require adds Incomplete
+		demand(c.Find != nil || c.Sampled || c.Code == Incomplete || c.Code == NoWitness, "Find or Sampled") // Evaluate adds those two
 		demand(!slices.Contains([]string{c.Headline, c.Sentence, c.Why, c.Remedy}, ""), "Headline, Sentence, Why and Remedy")
-		demand(slices.Contains([]string{TopicMesh, TopicAgreement, TopicLoss, TopicSpeed}, c.Topic), "a Topic")
+		demand(slices.Contains([]string{TopicMesh, TopicAgreement, TopicLoss, TopicSpeed, TopicSurvival}, c.Topic), "a Topic")
 		demand(c.Unready == "" || slices.Contains(cache.ReasonNames, c.Unready), "one of cache.ReasonNames")
 		demand(slices.Contains(checks, c.Check), "a Check that lists problems")
 		demand(!strings.Contains(c.Describe(Problem{}).Text, "{"), "known placeholders")

@@ -25,7 +25,7 @@ var configConditions = []*Condition{
 		Find:      allOf(findConfig(agreement.Agree), compared(configDiffers)),
 	},
 	{
-		Code: "config-remark", Level: OK, Topic: TopicAgreement, Headline: "Harmless difference", Only: InMesh,
+		Code: "config-remark", Level: OK, Topic: TopicAgreement, Headline: "Harmless difference",
 		Sentence: "{value}",
 		Why:      "clients get the same replies, although the smallest host limits the size of the data",
 		Remedy:   "give all hosts the same value, unless the difference is intended",
@@ -55,7 +55,7 @@ var configConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "unknown-variable", Level: Warning, Topic: TopicAgreement, Headline: "Variable without effect", Advisory: true,
+		Code: "unknown-variable", Level: Warning, Topic: TopicAgreement, Headline: "Variable without effect", Advisory: true, Delay: time.Minute,
 		Sentence: "{node}: {value}",
 		Why:      "the variable has no effect, so a password or a limit may be missing",
 		Remedy:   "correct or remove the variable, and restart that host; lateral run --help lists the variables",

@@ -17,14 +17,14 @@ const peerMissing = "peer-missing"
 // discoveryConditions are about whether a cluster that relies on multicast stays together.
 var discoveryConditions = []*Condition{
 	{
-		Code: "no-multicast-route", Level: Failure, Topic: TopicMesh, Headline: "No multicast route", Only: InMesh | InOverview | InAlerts, // doctor reads the routes itself
+		Code: "no-multicast-route", Level: Failure, Topic: TopicMesh, Headline: "No multicast route", Check: CheckLinks,
 		Sentence: "{node} has no multicast route to {value}",
 		Why:      "discovery finds only the nodes of that host, so new hosts miss its changes",
 		Remedy:   "add the route that lateral doctor prints, or in the ccf set Interface, or turn discovery off with UdpDiscoveryEnabled=false",
 		Find:     EachNode(findMissingRoute), Delay: time.Minute,
 	},
 	{
-		Code: "no-multicast-interface", Level: Failure, Topic: TopicMesh, Headline: "No interface for discovery", Only: InMesh | InOverview | InAlerts, // doctor reads the interfaces itself
+		Code: "no-multicast-interface", Level: Failure, Topic: TopicMesh, Headline: "No interface for discovery", Check: CheckLinks,
 		Sentence: "discovery on {node} has no usable interface: {value}",
 		Why:      "that node finds no new host, and no new host finds it",
 		Remedy:   "correct Interface or UdpDiscoveryAddr in the ccf, and restart the service; or bring the interface up. To list the interfaces:\n    lateral doctor",

@@ -19,7 +19,7 @@ func evaluateHosts(names []string, statuses []cache.Status, sampled ...Problem) 
 		n.Regions = []cache.RegionStatus{{Region: "RespDB0", Mode: "ordered", Ready: true}}
 		r := ReportOf(n, nil)
 		for _, p := range sampled {
-			r.Add(p, 0)
+			r.Add(p)
 		}
 		reports = append(reports, r)
 	}
@@ -53,5 +53,22 @@ func TestOneCauseKeepsEachHostsSentence(t *testing.T) {
 	problems, _ := s.Distinct()
 	if len(problems) != 1 || !slices.Equal(problems[0].Details, []string{"b: memory is full at a, so writes are refused"}) {
 		t.Errorf("problems = %+v, want one with host b's text as a detail", problems)
+	}
+}
+
+// A tile shows the worst problem of its own topic. An unknown code from a newer peer must not leave all tiles green.
+func TestTilesShowTheVerdict(t *testing.T) {
+	s := Status{
+		Problems: []Problem{{Code: "of-a-newer-peer", Level: Failure, Text: "x"}, {Code: MemoryRefusing, Level: Failure, Subject: "a", Text: "full"}},
+		Warnings: []Problem{{Code: Slow, Level: Warning, Subject: "b"}},
+	}
+	for _, want := range []Tile{
+		{Topic: TopicMesh, Level: Failure, Code: "of-a-newer-peer", Headline: "Problem", Detail: "x"},
+		{Topic: TopicSpeed, Level: Failure, Code: MemoryRefusing, Headline: "Out of memory", Detail: "full; 1 more problem"},
+		{Topic: TopicLoss},
+	} {
+		if got := (Tile{Topic: want.Topic}).Showing(&s); got != want {
+			t.Errorf("tile = %+v, want %+v", got, want)
+		}
 	}
 }

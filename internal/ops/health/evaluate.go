@@ -24,11 +24,13 @@ func Evaluate(n *cache.Status, reports ...Report) Status {
 	// Relative conditions, such as a missing host, depend on the observer. Reports leave them out,
 	// so detect them from n's own status. Missing links are added separately below.
 	var seen Report
-	for _, p := range cluster.Select(func(c *Condition) bool { return c.Relative && c.Code != Down }) {
-		seen.Add(p, 0)
+	for _, p := range cluster.Select(func(c *Condition) bool { return c.Relative }) {
+		seen.Add(p)
 	}
-	seen.addMissingLinks(cluster.Links(), nodeName(n))
-	seen.adviseForgetting(unreachableServices(cluster.Nodes, cluster.Links()))
+	if LacksWitness(n.Order) {
+		seen.Add(Lookup(NoWitness).Describe(Problem{Host: n.Host, Service: n.Service}))
+	}
+	seen.addMissingLinks(cluster)
 	seen.addBlockedLinks(reports)
 	for _, r := range append([]Report{seen}, reports...) {
 		s.Problems = mergeProblems(s.Problems, reportedBy(r.Host.Name, r.Problems))
@@ -46,15 +48,18 @@ func Evaluate(n *cache.Status, reports ...Report) Status {
 
 // addMissingLinks adds the missing links to r's problems. If one end of a missing link has no links
 // at all, the problem blames that member. Otherwise it lists both ends.
-func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
-	linked := map[string]bool{self: true}
+func (r *Report) addMissingLinks(c *Cluster) {
+	links, linked := c.Links(), map[string]bool{}
+	for i := range c.Nodes {
+		linked[nodeName(&c.Nodes[i])] = true
+	}
 	for _, l := range links.Links {
 		linked[processName(l.From)], linked[processName(l.To)] = true, true
 	}
 	var down []Problem
 	for _, m := range links.Missing {
 		a, b := processName(m.From), processName(m.To)
-		p := Problem{Subject: b, Details: []string{m.Reason}}
+		p := Problem{Subject: b, Details: []string{m.Reason}, About: []string{m.From.Addr, m.To.Addr}}
 		// If one end is already reported as a missing host, do not report the link too. Its reason
 		// becomes the detail of that problem.
 		host := slices.IndexFunc(r.Problems, func(p Problem) bool {
@@ -81,6 +86,7 @@ func (r *Report) addMissingLinks(links cache.MeshStatus, self string) {
 		}
 	}
 	r.Problems = append(r.Problems, down...)
+	r.adviseForgetting(unreachableServices(c.Nodes, links))
 }
 
 // adviseForgetting adds the command that forgets a member to the problems about the given unreachable members.
@@ -99,7 +105,7 @@ func (r *Report) addBlockedLinks(reports []Report) {
 		for _, p := range report.BlockedPeers {
 			addresses[[2]string{p.From, p.To}] = p.Address
 			if back, both := addresses[[2]string{p.To, p.From}]; both {
-				r.Add(Lookup(linkBlocked).Describe(Problem{Subject: bothNames(p.Address, back)}), 0)
+				r.Add(Lookup(linkBlocked).Describe(Problem{Subject: bothNames(p.Address, back)}))
 			}
 		}
 	}

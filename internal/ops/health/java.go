@@ -22,7 +22,7 @@ const javaLagLimit = 5 * time.Second
 
 var javaConditions = []*Condition{
 	{
-		Code: javaDown, Level: Warning, Topic: TopicMesh, Headline: "Java node down", Only: InMesh | InAlerts,
+		Code: javaDown, Level: Warning, Topic: TopicMesh, Headline: "Java node down", Check: CheckLinks,
 		Sentence: "Java node at {subject}: {value}",
 		Why:      "that Java node receives no changes from this node",
 		Remedy:   "check that the Java process runs, and that {subject} is reachable",
@@ -34,8 +34,7 @@ var javaConditions = []*Condition{
 		Delay: 5 * time.Minute, AlertName: "LateralJavaNodeDown",
 	},
 	{
-		Code: "java-unconnected", Level: Warning, Topic: TopicMesh, Headline: "Java node not connected", Fault: true, Delay: 5 * time.Minute,
-		Only:     InMesh | InOverview | InAlerts, // the doctor has its own check, jcs-nodes
+		Code: "java-unconnected", Level: Warning, Topic: TopicMesh, Headline: "Java node not connected", Fault: true, Delay: 5 * time.Minute, Check: CheckLinks,
 		Sentence: "the Java node at {value} has not connected to {node}, and sends it no changes",
 		Why:      "this node misses the puts and removals of that Java node, and may serve stale values",
 		Remedy: "wait half a minute. Otherwise check the firewall, or restart the Java process. JCS 1.3 reconnects only after its next change, unless this node has ReconnectPorts. " +
@@ -59,7 +58,7 @@ var javaConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "java-one-way", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Java node only receives", Only: InMesh | InOverview,
+		Code: "java-one-way", Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Java node only receives", Check: CheckLinks,
 		Sentence: "the Java node at {value}, known only from TcpServers, has not connected to {node}, and sends it no changes",
 		Why:      "this node can invalidate keys there, but misses the puts and removals of that Java node",
 		Remedy:   "to receive its changes, list this node in its TcpServers, and restart the Java process",
@@ -77,7 +76,7 @@ var javaConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "java-disagree", Level: Warning, Topic: TopicAgreement, Headline: "Java nodes disagree", Only: InAlerts,
+		Code: "java-disagree", Level: Warning, Topic: TopicAgreement, Headline: "Java nodes disagree",
 		Sentence: "the Java nodes that {node} observes disagree on {value}",
 		Why:      "they wrote concurrently, and JCS keeps the last write to arrive",
 		Remedy:   "lateral verify lists the keys and nodes; writing a key again repairs it",
@@ -89,7 +88,7 @@ var javaConditions = []*Condition{
 		Delay: 5 * time.Minute,
 	},
 	{
-		Code: JavaUnsent, Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Not sent to Java", Only: InOverview | InAlerts,
+		Code: JavaUnsent, Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Not sent to Java",
 		Sentence: "{subject} has made changes that cannot be sent to Java nodes",
 		Why:      "the Java nodes keep their old values of these keys",
 		Remedy:   "lateral stats says why, and shows the region, the class and the last key",

@@ -24,6 +24,10 @@ const (
 	linkBlocked = "link-blocked"
 )
 
+// CheckLinks is the check of lateral doctor that lists the symptoms of a network fault. The doctor
+// hides them if it finds their cause.
+const CheckLinks = "links"
+
 const linkWhy = "changes are not delivered between the ends of a missing link"
 
 // LinkRemedy is the first thing to try if a link is missing.
@@ -31,51 +35,50 @@ const LinkRemedy = "lateral doctor --cluster tests each pair of hosts in both di
 
 var linkConditions = []*Condition{
 	{
-		Code: Incomplete, Level: Failure, Topic: TopicMesh, Headline: "Incomplete", Only: InOverview | InAlerts, Lenient: InAlerts,
-		Sentence: "the mesh is incomplete",
+		Code: Incomplete, Level: Failure, Topic: TopicMesh, Headline: "Incomplete", Check: CheckLinks,
+		Sentence: "another service of this host lacks a link, or has a fault",
 		Why:      linkWhy,
 		Remedy:   "list the links of all services of this host:\n    lateral mesh",
 		Delay:    time.Minute, AlertName: "LateralMeshIncomplete",
 	},
 	{
-		Code: Down, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Links missing", Check: "links", Only: InOverview | InDoctor | InAlerts, Lenient: InDoctor,
+		Code: Down, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Links missing", Check: CheckLinks,
 		Delay: time.Minute, AlertName: "LateralLinkDown",
 		Sentence: "no link to {subject}",
 		Why:      linkWhy,
 		Remedy:   "check that {subject} is running; it reconnects by itself. " + LinkRemedy,
-		Find:     findMissingLinks, Sampled: true,
+		Sampled:  true, // for the events; Evaluate adds the missing links to a verdict
 	},
 	{
-		Code: NoOtherHost, Level: Warning, Advisory: true, Relative: true, Topic: TopicMesh, Headline: "No other host",
-		Only:     InOverview, // mesh and doctor say it in their own words
+		Code: NoOtherHost, Level: Warning, Advisory: true, Relative: true, Topic: TopicMesh, Headline: "No other host", Check: CheckLinks,
 		Sentence: "{node} has heard no other host",
 		Why:      "if there are other hosts, it exchanges no changes with them",
 		Remedy:   "if there should be others, find the cause:\n    lateral doctor",
 		Find:     EachNode(findAlone),
 	},
 	{
-		Code: linkBlocked, Level: Failure, Topic: TopicMesh, Headline: "Peer port blocked", Sampled: true, Only: InOverview | InAlerts,
+		Code: linkBlocked, Level: Failure, Topic: TopicMesh, Headline: "Peer port blocked", Sampled: true, Check: CheckLinks,
 		Delay:    5 * time.Minute,
 		Sentence: "no new connection is possible between {subject}",
 		Why:      "their link still works, but will not return after a restart",
 		Remedy:   "allow these ports between the hosts; lateral doctor checks the firewall",
 	},
 	{
-		Code: Stalled, Level: Warning, Grace: 2 * time.Second, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Only: InOverview | InAlerts,
+		Code: Stalled, Level: Warning, Grace: 2 * time.Second, Topic: TopicMesh, Headline: "Link stalled", Sampled: true, Check: CheckLinks,
 		Delay:    time.Minute,
 		Sentence: "no heartbeat from {subject}",
 		Why:      "the host is paused or overloaded, or the network drops its packets; the link is closed after LinkTimeout",
 		Remedy:   LinkRemedy,
 	},
 	{
-		Code: Apart, Level: Failure, Topic: TopicMesh, Headline: "Isolated", Sampled: true, Only: InOverview | InAlerts,
+		Code: Apart, Level: Failure, Topic: TopicMesh, Headline: "Isolated", Sampled: true, Check: CheckLinks,
 		Delay:    time.Minute,
 		Sentence: "{subject} cannot join the cluster",
 		Why:      linkWhy,
 		Remedy:   "run lateral doctor on {subject}",
 	},
 	{
-		Code: Behind, Level: Warning, Grace: 30 * time.Second, Topic: TopicAgreement, Headline: "Not confirmed", Sampled: true, Only: InOverview | InAlerts,
+		Code: Behind, Level: Warning, Grace: 30 * time.Second, Topic: TopicAgreement, Headline: "Not confirmed", Sampled: true, Check: CheckLinks,
 		Sentence: "{subject} has not confirmed changes for {value}",
 		Why:      "that host may serve stale values, and tombstones are kept until it has caught up",
 		Remedy:   "restore its links. If it is gone for good:\n    lateral forget {hostarg}",
@@ -89,7 +92,7 @@ var linkConditions = []*Condition{
 		Delay:    time.Minute, AlertName: "LateralPeerLags",
 	},
 	{
-		Code: Excluded, Level: Warning, Topic: TopicSpeed, Headline: "Left out", Sampled: true, Only: InOverview | InDoctor | InAlerts,
+		Code: Excluded, Level: Warning, Topic: TopicSpeed, Headline: "Left out", Sampled: true,
 		Delay:    time.Minute,
 		Sentence: "{subject} does not keep up",
 		Why:      "writes with Acks=linked continue without that host; the host is not ready, and its own clients wait until it has caught up",
@@ -100,35 +103,8 @@ var linkConditions = []*Condition{
 // maxMissing limits how many missing links are listed.
 const maxMissing = 8
 
-// findMissingLinks reports all missing links as a single problem, because one dead host causes a
-// missing link to every other host.
-func findMissingLinks(c *Cluster, report func(Problem)) {
-	links := c.Links()
-	if links.Complete {
-		return
-	}
-	p := Problem{Text: LinksUp(links), Remedy: LinkRemedy}
-	for _, name := range unreachableServices(c.Nodes, links) {
-		p.Remedy += forgetAdvice(name)
-	}
-	for i, m := range links.Missing {
-		if i == maxMissing {
-			p.Details = append(p.Details, fmt.Sprintf("and %d more: lateral mesh", len(links.Missing)-i))
-			break
-		}
-		p.Details = append(p.Details, MissingText(m))
-		p.About = append(p.About, m.From.Addr, m.To.Addr)
-	}
-	report(p)
-}
-
 func forgetAdvice(member string) string {
 	return fmt.Sprintf("\nif %s is gone for good, remove it:\n    lateral forget %s", textfmt.Host(member), textfmt.ShellQuote(textfmt.Host(member)))
-}
-
-// LinksUp says how many of the expected links exist.
-func LinksUp(m cache.MeshStatus) string {
-	return fmt.Sprintf("%d of %d links are up", m.Present, m.Expected)
 }
 
 // unreachableServices returns the names of the members that have stopped announcing themselves and

@@ -42,7 +42,7 @@ var memoryConditions = []*Condition{
 		Delay:       5 * time.Minute,
 	},
 	{
-		Code: MemoryFull, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", Only: InDoctor | InAlerts, OneCause: true,
+		Code: MemoryFull, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Memory is full", Check: "memory", OneCause: true,
 		Sentence: "{node}: {value}",
 		Why:      "maxmemory-policy decides which keys are evicted",
 		Remedy:   memoryRemedy,

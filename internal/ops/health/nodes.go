@@ -23,14 +23,14 @@ const unreadyWhy = "the host is not ready, so a load balancer sends it no client
 
 var nodeConditions = []*Condition{
 	{
-		Code: TooFewNodes, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true, Only: InMesh,
+		Code: TooFewNodes, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "Too few nodes", Unsettled: true,
 		Sentence: "{value} are known",
 		Why:      "the cluster is smaller than --nodes requires",
 		Remedy:   "run lateral doctor here and on the missing host",
 		Find:     findTooFew,
 	},
 	{
-		Code: "stopping", Level: Warning, Topic: TopicMesh, Headline: "Stopping", Unready: cache.ReasonStopping, Only: InMesh | InAlerts,
+		Code: "stopping", Level: Warning, Topic: TopicMesh, Headline: "Stopping", Unready: cache.ReasonStopping,
 		Delay:    5 * time.Minute,
 		Sentence: "{node}: {value}",
 		Why:      unreadyWhy,
@@ -38,7 +38,7 @@ var nodeConditions = []*Condition{
 		Find:     reasonsNamed(cache.ReasonStopping), brief: true,
 	},
 	{
-		Code: "separated", Level: Failure, Topic: TopicMesh, Headline: "Disconnected", Unready: cache.ReasonMesh, Only: InMesh | InAlerts,
+		Code: "separated", Level: Failure, Topic: TopicMesh, Headline: "Disconnected", Unready: cache.ReasonMesh, Check: CheckLinks,
 		Delay:    time.Minute,
 		Sentence: "{node}: {value}",
 		Why:      unreadyWhy,
@@ -46,7 +46,7 @@ var nodeConditions = []*Condition{
 		Find:     reasonsNamed(cache.ReasonMesh), brief: true,
 	},
 	{
-		Code: Loading, Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion, Only: InMesh | InAlerts,
+		Code: Loading, Level: Warning, Topic: TopicAgreement, Headline: "Loading", Unready: cache.ReasonRegion,
 		Delay: 5 * time.Minute, AlertName: "LateralNotReady",
 		Sentence: "{node}: {region}: {value}",
 		Why:      unreadyWhy,
@@ -54,7 +54,7 @@ var nodeConditions = []*Condition{
 		Find:     reasonsNamed(cache.ReasonRegion), brief: true,
 	},
 	{
-		Code: NoAnswer, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "No answer", Unsettled: true, Only: InMesh | InAlerts,
+		Code: NoAnswer, Level: Failure, Relative: true, Topic: TopicMesh, Headline: "No answer", Unsettled: true,
 		Sentence: "service {subject} does not answer: {value}",
 		Why:      "the process hangs or has exited, so its state is unknown",
 		Remedy:   "read the service's log, and restart the service",
@@ -66,7 +66,7 @@ var nodeConditions = []*Condition{
 		Delay: time.Minute,
 	},
 	{
-		Code: SlowRequests, Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "Slow requests", Only: InOverview | InDoctor,
+		Code: SlowRequests, Level: Warning, Advisory: true, Topic: TopicSpeed, Headline: "Slow requests",
 		Sentence: "requests to {subject} take {value} (p99)",
 		Why:      "requests wait for acknowledgements, a disk, a remote tier or the CPU",
 		Remedy:   "look for a slow peer first, then at the load of {subject}",

@@ -20,7 +20,7 @@ const (
 
 var persistenceConditions = []*Condition{
 	{
-		Code: cache.FaultDisk, Level: Failure, Topic: TopicLoss, Headline: "Not on disk", Fault: true, Check: "persistence", Only: InMesh | InDoctor | InAlerts,
+		Code: cache.FaultDisk, Level: Failure, Topic: TopicLoss, Headline: "Not on disk", Fault: true, Check: "persistence",
 		Sentence: "{node}: {value}",
 		Why:      "the host's files are missing recent writes, or are about to fill their disk",
 		Remedy:   "free disk space in the host's state directory, or repair the disk; Lateral catches up by itself, so do not stop it",
@@ -73,28 +73,28 @@ var persistenceConditions = []*Condition{
 		Find:     warningsWithCode(DiskTooSmall),
 	},
 	{
-		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files not loaded", Check: "persistence", Only: InMesh | InDoctor,
+		Code: Unrestored, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files not loaded", Check: "persistence",
 		Sentence: "{node}: {value}",
 		Why:      "Lateral has started without some of its data files",
 		Remedy:   "check the disk and the configuration, and delete the files that were moved to a backup directory; the next restart clears this warning",
 		Find:     warningsWithCode(Unrestored),
 	},
 	{
-		Code: FilesDeleted, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files deleted", Check: "persistence",
+		Code: FilesDeleted, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files deleted", Check: "persistence", Delay: time.Minute,
 		Sentence: "{node}: {value}",
 		Why:      "Lateral writes the keys and settings again from memory, but a crash just before that would lose them, and deleted backups are gone",
 		Remedy:   "find out what has deleted the files, such as a cleanup job, and keep it out of {arg}; the next restart clears this warning",
 		Find:     warningsWithCode(FilesDeleted),
 	},
 	{
-		Code: Volatile, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence", Only: InMesh | InDoctor,
+		Code: Volatile, Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Files in memory", Check: "persistence",
 		Sentence: "{node}: {value}",
 		Why:      "the data survives a restart of Lateral, but not a reboot of the machine",
 		Remedy:   "stop Lateral, move {arg} into a directory on a disk, and start Lateral with that directory as --dir",
 		Find:     warningsWithCode(Volatile),
 	},
 	{
-		Code: DataMissing, Level: Warning, Topic: TopicLoss, Headline: "Host stayed down", Check: "persistence", Only: InMesh | InDoctor | InAlerts,
+		Code: DataMissing, Level: Warning, Topic: TopicLoss, Headline: "Host stayed down", Check: "persistence",
 		Sentence: "{node}: {value}",
 		Why:      "that host did not start in time after all hosts had stopped, and its files may have newer data",
 		Remedy:   "start that host, and its data is merged. If it is gone for good, on each host:\n    lateral forget {hostarg}",

@@ -25,8 +25,8 @@ type Problem struct {
 	Key     string `json:"key,omitempty"`
 	Subject string `json:"subject,omitempty"` // defaults to the region, or else the node
 	Value   string `json:"-"`
-	// Lasted is how long the problem has existed, if the node's status says so. See Condition.Grace.
-	Lasted time.Duration `json:"-"`
+	// Lasted is how long the problem has existed, if that is known. See Condition.Grace.
+	Lasted time.Duration `json:"lasted_ns,omitempty"`
 
 	Text    string   `json:"text"`
 	Why     string   `json:"why,omitempty"`
@@ -34,10 +34,10 @@ type Problem struct {
 	Details []string `json:"details,omitempty"`
 	Hosts   []string `json:"hosts,omitempty"` // in a Status, the hosts that report the problem
 
-	// The following fields are for lateral doctor, which reports on a single host.
-	LocalText string   `json:"-"` // Text without the host's name
-	About     []string `json:"-"` // the hosts or addresses concerned; see doctor.Finding.About
-	Elsewhere bool     `json:"-"` // the problem can be fixed only on another host
+	// About lists the hosts or addresses concerned. lateral doctor matches them with the causes that it finds.
+	About     []string `json:"about,omitempty"`
+	Elsewhere bool     `json:"elsewhere,omitempty"` // the problem can be fixed only on another host
+	LocalText string   `json:"-"`                   // Text without the host's name, for the readiness check
 }
 
 // Condition returns the condition that p is an occurrence of.

@@ -26,7 +26,7 @@ const (
 var regionConditions = []*Condition{
 	{
 		Code: cache.FaultUnwritable, Level: Failure, Topic: TopicSpeed, Headline: "Writes refused", Fault: true,
-		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
+		Check:    "regions",
 		Sentence: "{region} refuses writes on {node}: {value}",
 		Why:      "every write to it fails on that host",
 		Remedy:   "follow the message; lateral status lists unreachable hosts and missing links",
@@ -50,7 +50,7 @@ var regionConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "java-has-database", Level: Failure, Topic: TopicAgreement, Headline: "Not shared with Java", Only: InMesh | InAlerts,
+		Code: "java-has-database", Level: Failure, Topic: TopicAgreement, Headline: "Not shared with Java",
 		Delay:    time.Minute,
 		Sentence: "{region} is a database on {node}, but {value} uses it too",
 		Why:      "a database is never shared with Java nodes, so neither side sees the other's writes and removals",
@@ -67,7 +67,7 @@ var regionConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded", Only: InMesh | InAlerts,
+		Code: "partly-loaded", Level: Warning, Topic: TopicAgreement, Headline: "Partly loaded",
 		Delay:    5 * time.Minute,
 		Sentence: "{region} on {node} is incomplete: {value}",
 		Why:      "it is served, and may lack keys that peers hold",
@@ -79,7 +79,7 @@ var regionConditions = []*Condition{
 		}),
 	},
 	{
-		Code: "unleased", Level: Failure, Topic: TopicMesh, Headline: "Lease missing", Only: InMesh | InAlerts,
+		Code: "unleased", Level: Failure, Topic: TopicMesh, Headline: "Lease missing", Check: CheckLinks,
 		Sentence: "{node} {subject}: strict regions bypass memory: no lease from {value}",
 		Why:      "every get of a strict region goes to the source",
 		Remedy:   "restart that node, or remove it with lateral forget",
@@ -93,7 +93,7 @@ var regionConditions = []*Condition{
 		Delay: time.Minute, AlertName: "LateralStrictUnserved",
 	},
 	{
-		Code: Differ, Level: Failure, Topic: TopicAgreement, Headline: "Replicas differ", Sampled: true, Only: InOverview | InAlerts,
+		Code: Differ, Level: Failure, Topic: TopicAgreement, Headline: "Replicas differ", Sampled: true,
 		Delay:    time.Minute,
 		Sentence: "{region} differs in {value}",
 		Why:      "clients get different answers from different hosts",
@@ -111,7 +111,7 @@ var regionConditions = []*Condition{
 		Delay: 15 * time.Minute, AlertName: "LateralReplicaFull",
 	},
 	{
-		Code: "evicted", Level: OK, Topic: TopicLoss, Headline: "Has evicted", Only: InMesh,
+		Code: "evicted", Level: OK, Topic: TopicLoss, Headline: "Has evicted",
 		Sentence:    "{node}: {region} has been full: {value}",
 		Why:         evictionWhy,
 		Remedy:      evictionRemedy,
@@ -126,7 +126,7 @@ var regionConditions = []*Condition{
 		AlertName: "LateralRegionEmptied",
 	},
 	{
-		Code: Colliding, Level: Failure, Topic: TopicLoss, Headline: "Writes collide", Lenient: InDoctor | InAlerts,
+		Code: Colliding, Level: Failure, Topic: TopicLoss, Headline: "Writes collide",
 		Sentence: "{region} has keys that two nodes {value} concurrently",
 		Why:      "in a replicated region each node decides alone, so counters, locks and queues go wrong",
 		Remedy:   "set " + cache.OrderedLine("{subject}") + " on all nodes, and restart them",

@@ -38,7 +38,7 @@ func ReportOf(n *cache.Status, reasons []cache.Reason) Report {
 	// detects them for itself. The conditions that make the node unready (brief) are added from the
 	// reasons argument below.
 	for _, p := range Of(*n).Select(func(c *Condition) bool { return !c.Relative && !c.brief }) {
-		r.Add(ForAllDatabases(n, p), 0)
+		r.Add(ForAllDatabases(n, p))
 	}
 	for _, reason := range reasons {
 		r.addReason(n, reason)
@@ -67,12 +67,12 @@ func HasCode(list []Problem, code string) bool {
 }
 
 // Add appends p to r.Problems, or to r.Warnings if its condition is advisory or still within its
-// grace period. lasted is how long the problem has existed. A problem of level OK is ignored. This
+// grace period. A problem of level OK is ignored. This
 // is the only place that decides which conditions make a cluster unhealthy.
-func (r *Report) Add(p Problem, lasted time.Duration) {
+func (r *Report) Add(p Problem) {
 	switch c := p.Condition(); {
 	case p.Level == OK:
-	case c.Advisory, max(lasted, p.Lasted) < c.Grace:
+	case c.Advisory, p.Lasted < c.Grace:
 		p.Level = Warning
 		r.Warnings = append(r.Warnings, p)
 	default:
@@ -98,7 +98,7 @@ func (r *Report) addReason(n *cache.Status, reason cache.Reason) {
 	}
 	for _, c := range Conditions {
 		if c.brief && c.Unready == reason.Name {
-			r.Add(c.Describe(Problem{Host: n.Host, Service: n.Service, Subject: r.Host.Name, Region: reason.Region, Text: text}), 0)
+			r.Add(c.Describe(Problem{Host: n.Host, Service: n.Service, Subject: r.Host.Name, Region: reason.Region, Text: text}))
 		}
 	}
 }

@@ -29,7 +29,7 @@ var securityConditions = []*Condition{
 		Find: EachNode(findOutsiders),
 	},
 	{
-		Code: "open", Level: OK, Topic: TopicMesh, Headline: "No cluster secret", Only: InMesh | InAlerts,
+		Code: "open", Level: OK, Topic: TopicMesh, Headline: "No cluster secret",
 		Sentence: "endpoint {subject}: {value}",
 		Why:      "any host that reaches the port may join",
 		Remedy:   "make a secret with lateral keygen, and remove LATERAL_ALLOW_UNAUTHENTICATED or AllowUnauthenticatedPeers once all hosts have it",
@@ -56,7 +56,7 @@ var securityConditions = []*Condition{
 		Find:     findWaitingRotations,
 	},
 	{
-		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security", Only: InMesh | InDoctor | InAlerts,
+		Code: Strangers, Level: Warning, Advisory: true, Topic: TopicMesh, Headline: "Peers refused", Check: "security",
 		Sentence: "refused: {subject} ({value} times)",
 		Why:      "either a misconfigured peer or an unauthorized host",
 		Remedy: "if it is a peer: give the host without data the invitation or cluster.secret of the other host (lateral keygen --show prints fingerprints), " +
@@ -145,8 +145,7 @@ func findStrangers(n *cache.Status, report func(Problem)) {
 			if slices.Contains(e.Security.Outsiders, s.Addr) {
 				continue // findOutsiders reports it
 			}
-			report(Problem{Subject: s.String(), Value: fmt.Sprint(s.Count),
-				LocalText: fmt.Sprintf("%s was refused by %s, %d times", s, NounsOf(*n).Name(n.Service+" "+e.Endpoint), s.Count)})
+			report(Problem{Subject: s.String(), Value: fmt.Sprint(s.Count)})
 		}
 	}
 }

@@ -21,7 +21,7 @@ const Remark = "remark"
 var settingConditions = []*Condition{
 	{
 		Code: cache.FaultSettings, Level: Failure, Topic: TopicAgreement, Headline: "Settings differ", Fault: true,
-		Check: "regions", Only: InMesh | InDoctor | InAlerts, Lenient: InDoctor,
+		Check:    "regions",
 		Sentence: "{value}",
 		Why:      "clients get different answers from these hosts",
 		Remedy:   "give all hosts the same value, and restart the changed hosts one at a time; a reload does not apply it",
@@ -29,21 +29,21 @@ var settingConditions = []*Condition{
 		Delay:    15 * time.Minute, AlertName: "LateralSettingsDiffer",
 	},
 	{
-		Code: Remark, Level: OK, Topic: TopicAgreement, Headline: "Harmless difference", Only: InMesh,
+		Code: Remark, Level: OK, Topic: TopicAgreement, Headline: "Harmless difference",
 		Sentence: "{value}",
 		Why:      "clients get the same answers from all hosts",
 		Remedy:   "give all hosts the same value, unless the difference is intended",
 		Find:     findRemarks,
 	},
 	{
-		Code: "persist-differs", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Persist differs", Check: "persistence", Only: InDoctor,
+		Code: "persist-differs", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Persist differs", Check: "persistence",
 		Sentence: "{value}",
 		Why:      "after a stop of all hosts, the host without Persist serves no data if it starts first, and the writes that only it has received are lost",
 		Remedy:   "give all hosts the same value, in the ccf or with --appendonly yes, and restart the changed hosts one at a time",
 		Find:     EachNode(findUnequalPersist),
 	},
 	{
-		Code: "persist-beside-small", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Partial copy",
+		Code: "persist-beside-small", Level: Warning, Advisory: true, Topic: TopicAgreement, Headline: "Partial copy", Delay: time.Minute,
 		Sentence: "{node} evicts keys of {value} and has no files, while a peer has Persist",
 		Why:      "a host that restarts may mistake that partial copy for all the data, so removed keys can return and writes can be lost",
 		Remedy:   "give that host Persist and the same limits as the other hosts, or give the region Mode=ordered",
@@ -190,10 +190,4 @@ func findSmallPeer(st *cache.Status, report func(Problem)) {
 			report(Problem{Value: textfmt.Region(r.Region)})
 		}
 	}
-}
-
-// SettingsDiffer reports whether faults includes a difference in settings that affects what clients
-// see.
-func SettingsDiffer(faults []cache.Fault) bool {
-	return slices.ContainsFunc(faults, func(f cache.Fault) bool { return f.Kind == cache.FaultSettings })
 }

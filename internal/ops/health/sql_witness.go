@@ -22,23 +22,22 @@ const (
 	noFailoverWhy     = "if a host stops responding now, the other host serves nothing until you run lateral takeover"
 )
 
-// NoWitness is the code of the warning about two hosts without a witness of either kind.
+// SQLWitnessUnavailable is the code for a host that cannot use the SQL witness.
+const SQLWitnessUnavailable = "sql-witness-unavailable"
+
+// NoWitness is the code of the warning about two hosts without a witness of either kind. Evaluate adds
+// it to a verdict, together with what the cluster survives.
 const NoWitness = "no-witness"
 
 var sqlWitnessConditions = []*Condition{
 	{
-		Code: NoWitness, Level: Warning, Advisory: true, Relative: true, Topic: TopicMesh, Headline: "No witness", Only: InAlerts, Delay: time.Hour,
+		Code: NoWitness, Level: Warning, Advisory: true, Relative: true, Topic: TopicSurvival, Headline: "No witness", Delay: time.Hour,
 		Sentence: "the two hosts have no witness",
 		Why:      "if the primary's machine fails, the other host serves nothing until that machine returns, or until you run lateral takeover",
 		Remedy:   "add a witness. Join a third machine with lateral join --witness, or use a SQL server that runs on neither host:" + setWitnessCommand,
-		Find: EachNode(func(n *cache.Status, report func(Problem)) {
-			if LacksWitness(n.Order) {
-				report(Problem{})
-			}
-		}),
 	},
 	{
-		Code: "sql-witness-unavailable", Level: Failure, Grace: SQLWitnessGrace, Topic: TopicMesh, Headline: "SQL witness down", Check: CheckSQLWitness, Delay: SQLWitnessGrace,
+		Code: SQLWitnessUnavailable, Level: Failure, Grace: SQLWitnessGrace, Topic: TopicMesh, Headline: "SQL witness down", Check: CheckSQLWitness, Delay: SQLWitnessGrace,
 		Sentence: "{node} cannot use the SQL witness: {value}",
 		Why:      "if the other host stops responding now, this host's clients wait for that host or for the SQL server, and may need lateral takeover",
 		Remedy:   "correct the reported error on the SQL server, or in the network. If the server's address or password has changed, give the new URL:" + setWitnessCommand,
@@ -46,7 +45,6 @@ var sqlWitnessConditions = []*Condition{
 			for _, h := range w.Hosts {
 				if h.Self && h.State == cache.SQLWitnessFailing {
 					p := Problem{Subject: h.Name, Value: h.Problem, Lasted: w.FailingFor}
-					p.LocalText = "this host cannot use the SQL witness: " + h.Problem
 					if h.Refused {
 						p.Lasted = SQLWitnessGrace
 					}

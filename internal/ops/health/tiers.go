@@ -13,12 +13,15 @@ import (
 // Unstored is the code for writes that a disk or remote tier has dropped.
 const Unstored = "tier"
 
+// RemoteTier is the code for a remote tier that sends no invalidations.
+const RemoteTier = "remote-tier"
+
 // remoteLagLimit is how long a change may wait to be written to a working remote tier.
 const remoteLagLimit = 10 * time.Second
 
 var tierConditions = []*Condition{
 	{
-		Code: "disk-tier", Level: Warning, Topic: TopicLoss, Headline: "Disk tier fails", Check: "disk-tier", Only: InDoctor | InAlerts,
+		Code: "disk-tier", Level: Warning, Topic: TopicLoss, Headline: "Disk tier fails", Check: "disk-tier",
 		Sentence: "{region} of {service} has no disk: {value}",
 		Why:      "it continues in memory: evicted elements are lost, and nothing survives a restart",
 		Remedy:   "check {arg}; it is tried again every 5 s",
@@ -61,14 +64,14 @@ var tierConditions = []*Condition{
 		Find:     findInBacking(func(t *cache.RemoteStatus) string { return t.Evicts }),
 	},
 	{
-		Code: "tier-replica", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Tier lacks a replica",
+		Code: "tier-replica", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Tier lacks a replica", Delay: time.Minute,
 		Sentence: "a replica of the Valkey at {value} is down or stuck",
 		Why:      "writes no longer wait for it, so a failover or crash of that master can lose keys",
 		Remedy:   "bring the replica back; if it was removed on purpose, this warning clears after a day",
 		Find:     findInBacking(func(t *cache.RemoteStatus) string { return strings.Join(t.LacksReplica, ", ") }),
 	},
 	{
-		Code: "tier-acl", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Tier lacks rights",
+		Code: "tier-acl", Level: Warning, Advisory: true, Topic: TopicLoss, Headline: "Tier lacks rights", Delay: time.Minute,
 		Sentence: "the user of the Valkey tier lacks {value}",
 		Why: "without +info evictions go unnoticed and a failover can lose writes, without +wait heavy writing is slower, without +eval trimming " +
 			"frees no memory in a full Valkey, without +asking the keys of a moving slot fail, and without +persist every key has a TTL there",
@@ -76,7 +79,7 @@ var tierConditions = []*Condition{
 		Find:   findInBacking(func(t *cache.RemoteStatus) string { return strings.Join(t.Denied, " ") }),
 	},
 	{
-		Code: "remote-tier", Level: Failure, Topic: TopicAgreement, Headline: "Remote tier unavailable", Check: "remote-tier", Only: InDoctor | InAlerts, Lenient: InDoctor,
+		Code: RemoteTier, Level: Failure, Topic: TopicAgreement, Headline: "Remote tier unavailable", Check: "remote-tier",
 		Sentence: "{region} of {service} has had no invalidations from {value}",
 		Why:      "memory may be stale: WhenLinkDown applies",
 		Remedy:   "check {subject}; it is tried again every second",
@@ -90,7 +93,7 @@ var tierConditions = []*Condition{
 		Delay: time.Minute, AlertName: "LateralRemoteAway",
 	},
 	{
-		Code: "remote-refusing", Level: Warning, Topic: TopicLoss, Headline: "Remote tier refuses", Only: InOverview | InAlerts, Delay: time.Minute,
+		Code: "remote-refusing", Level: Warning, Topic: TopicLoss, Headline: "Remote tier refuses", Delay: time.Minute,
 		Sentence: "the remote tier of {region} refuses writes: {value}",
 		Why:      "writes are queued or refused, and other readers of the tier get older values",
 		Remedy:   "check the role, memory and ACL of {subject}",
@@ -103,7 +106,7 @@ var tierConditions = []*Condition{
 		}),
 	},
 	{
-		Code: Unstored, Level: Failure, Topic: TopicLoss, Headline: "Writes dropped", Sampled: true, Linger: 5 * time.Second, Lenient: InDoctor | InAlerts,
+		Code: Unstored, Level: Failure, Topic: TopicLoss, Headline: "Writes dropped", Sampled: true, Linger: 5 * time.Second,
 		Sentence:  "{region} cannot write to its disk or remote tier",
 		Why:       "the disk or remote tier is failing or cannot keep up",
 		Remedy:    "lateral doctor checks the tiers; lateral stats shows their queues",

@@ -3,9 +3,10 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 
-	"lateral/internal/base/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // The topics of the four tiles on the overview page. They are also the IDs of the tiles' charts.
@@ -16,6 +17,9 @@ const (
 	TopicSpeed     = "speed" // requests are slow or refused
 )
 
+// TopicSurvival is for advice about a cluster that works as it was set up. It has no tile.
+const TopicSurvival = "survival"
+
 // A Tile is a box on the dashboard's overview page that shows the state of one topic.
 type Tile struct {
 	Topic    string `json:"topic"`
@@ -23,46 +27,34 @@ type Tile struct {
 	Level    Level  `json:"level"`
 	Headline string `json:"headline"`
 	Detail   string `json:"detail"`
+	Code     string `json:"code,omitempty"` // of the problem that the tile shows
 }
 
-// A Summary is the overall state of all services on a host. It also covers nodes that record no
-// history, which the dashboard's tiles would otherwise miss.
-type Summary struct {
-	Complete, SettingsDiffer, Standalone bool
-	// LinksMissing and Causes say why the mesh is not complete. Both may be unset if that is unknown.
-	LinksMissing bool
-	Causes       []cache.Fault
-}
-
-// Causes returns the problems that make a mesh incomplete although all its links are up.
-func Causes(problems []Problem) (causes []cache.Fault) {
-	for _, p := range problems {
-		if c := p.Condition(); c.Fault || c.Unsettled {
-			causes = append(causes, cache.Fault{Kind: p.Code, Text: p.Text})
+// Showing returns the tile with the worst problem or warning of its topic in s. If there is none,
+// it returns t.
+func (t Tile) Showing(s *Status) Tile {
+	problems, warnings := s.Distinct()
+	ofTopic := slices.DeleteFunc(slices.Concat(problems, warnings), func(p Problem) bool {
+		return cmp.Or(p.Condition().Topic, TopicMesh) != t.Topic // a newer peer may send an unknown code
+	})
+	if len(ofTopic) == 0 {
+		return t
+	}
+	// Among equals, prefer the problem that most hosts report. A slow host also finds its peers slow.
+	worst := slices.MaxFunc(ofTopic, func(a, b Problem) int {
+		return cmp.Or(cmp.Compare(a.Level, b.Level), cmp.Compare(len(a.Hosts), len(b.Hosts)))
+	})
+	t.Code, t.Level, t.Detail = worst.Code, min(max(worst.Level, Warning), Failure), worst.Text
+	t.Headline = cmp.Or(worst.Condition().Headline, "Problem")
+	// One dead host causes several problems, so count their subjects.
+	others := map[string]bool{}
+	for _, p := range ofTopic {
+		if p.Subject != "" && p.Subject != worst.Subject {
+			others[p.Subject] = true
 		}
 	}
-	return causes
-}
-
-// With returns the tile t, changed to show a problem if t is OK but the host's summary s has a
-// problem of t's topic. For a standalone host, it changes the text of the mesh tile to say so.
-func (t Tile) With(s Summary) Tile {
-	cause := slices.IndexFunc(s.Causes, func(f cache.Fault) bool { return Lookup(f.Kind).Topic == t.Topic })
-	switch {
-	case t.Level != OK:
-	case t.Topic == TopicMesh && !s.Complete && (s.LinksMissing || len(s.Causes) == 0):
-		return t.showing(Lookup(Incomplete), "lateral status says why")
-	case t.Topic == TopicAgreement && s.SettingsDiffer:
-		return t.showing(Lookup(cache.FaultSettings), "hosts may answer differently; lateral status lists the settings")
-	case cause >= 0:
-		return t.showing(Lookup(s.Causes[cause].Kind), s.Causes[cause].Text)
-	case t.Topic == TopicMesh && s.Standalone:
-		t.Headline, t.Detail = "Standalone", "to add a host: lateral invite"
+	if len(others) > 0 {
+		t.Detail += "; " + textfmt.Count(len(others), "more problem")
 	}
-	return t
-}
-
-func (t Tile) showing(c *Condition, detail string) Tile {
-	t.Level, t.Headline, t.Detail = c.Level, c.Headline, detail
 	return t
 }

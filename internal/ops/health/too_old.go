@@ -18,9 +18,9 @@ const OldExact = "runs exact regions of an earlier release: " + exactUpgradeReme
 
 const exactUpgradeRemedy = "stop all hosts and upgrade them together"
 
-// OldPeerRemedy returns the remedy for a problem whose details include the refusal of a peer for its
+// oldPeerRemedy returns the remedy for a problem whose details include the refusal of a peer for its
 // release, and "" for any other problem.
-func OldPeerRemedy(details []string) string {
+func oldPeerRemedy(details []string) string {
 	switch all := strings.Join(details, "\n"); {
 	case strings.Contains(all, OldExact):
 		return exactUpgradeRemedy
@@ -30,9 +30,9 @@ func OldPeerRemedy(details []string) string {
 	return ""
 }
 
-// RemedyWithOldPeer returns the remedy to show while a peer is refused for its release. That peer is still
-// running, so a takeover or its removal would leave two clusters. upgrade is the result of OldPeerRemedy.
-func RemedyWithOldPeer(usual, upgrade string) string {
+// remedyWithOldPeer returns the remedy to show while a peer is refused for its release. That peer is still
+// running, so a takeover or its removal would leave two clusters. upgrade is the result of oldPeerRemedy.
+func remedyWithOldPeer(usual, upgrade string) string {
 	if upgrade != "" && (strings.Contains(usual, "lateral takeover") || strings.Contains(usual, "lateral remove")) {
 		return upgrade
 	}
@@ -43,9 +43,9 @@ func RemedyWithOldPeer(usual, upgrade string) string {
 func (s *Status) adviseUpgrade() {
 	var upgrade string
 	for _, p := range s.Problems {
-		upgrade = cmp.Or(upgrade, OldPeerRemedy(p.Details))
+		upgrade = cmp.Or(upgrade, oldPeerRemedy(p.Details))
 	}
 	for i, p := range s.Problems {
-		s.Problems[i].Remedy = cmp.Or(OldPeerRemedy(p.Details), RemedyWithOldPeer(p.Remedy, upgrade))
+		s.Problems[i].Remedy = cmp.Or(oldPeerRemedy(p.Details), remedyWithOldPeer(p.Remedy, upgrade))
 	}
 }

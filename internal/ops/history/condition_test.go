@@ -36,8 +36,8 @@ func TestNewConditionReachesPeers(t *testing.T) {
 		st := c.Nodes[2].Status()
 		sick.Store(st.Host)
 		time.Sleep(2 * time.Second)
-		found := healthy.Health(c.T.Context()).Findings
-		if len(found) != 1 || found[0].Do != "cool "+st.Host {
+		found := healthy.Health(c.T.Context()).Status.Problems
+		if len(found) != 1 || found[0].Remedy != "cool "+st.Host {
 			c.T.Errorf("findings: %+v, want one about the affected host", found)
 		}
 		for host, want := range map[int]bool{1: false, 2: true} {
@@ -52,7 +52,7 @@ func TestNewConditionReachesPeers(t *testing.T) {
 
 		sick.Store("")
 		time.Sleep(2 * time.Second)
-		found = healthy.Health(c.T.Context()).Findings
+		found = healthy.Health(c.T.Context()).Status.Problems
 		if len(found) > 0 || c.Nodes[2].Ready() != nil {
 			c.T.Errorf("after recovery: findings = %+v, Ready = %v; want none and nil", found, c.Nodes[2].Ready())
 		}

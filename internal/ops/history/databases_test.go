@@ -115,7 +115,7 @@ func TestLightHostReportsOnTheOthers(t *testing.T) {
 				s.T.Errorf("h%d lists %+v, want the light host h4", host, last)
 			}
 		}
-		if h := m.Health(ctx); !h.Status.Healthy || len(h.Status.Hosts) != 4 || len(h.Findings) > 0 || len(m.Loads(ctx)) != 4 {
+		if h := m.Health(ctx); !h.Status.Healthy || len(h.Status.Hosts) != 4 || h.Tiles[0].Level != health.OK || len(m.Loads(ctx)) != 4 {
 			s.T.Errorf("health = %+v, want 4 healthy hosts", h)
 		}
 		if tl, err := m.Timeline(ctx, history.Selection{}); err != nil || len(tl.Members) != 4 {
@@ -189,8 +189,8 @@ func TestFullCache(t *testing.T) {
 		}
 		h := m.Health(ctx)
 		want := fmt.Sprintf("%d keys evicted from database 1 since this host started", evicted)
-		if loss := h.Tiles[2]; len(h.Findings) > 0 || loss.Level != health.OK || loss.Detail != want {
-			s.T.Errorf("%+v, %+v; want %q", h.Findings, loss, want)
+		if loss := h.Tiles[2]; health.HasCode(problemsOf(h), health.Evicting) || !h.Status.Healthy || loss.Level != health.OK || loss.Detail != want {
+			s.T.Errorf("%+v, %+v; want %q", problemsOf(h), loss, want)
 		}
 		tl, err := m.Timeline(ctx, history.Selection{Span: 10})
 		if err != nil {

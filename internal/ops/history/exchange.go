@@ -151,13 +151,13 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 		}
 		a.Insight = &in
 	case r.LiveStatus:
-		a.LiveStatus = m.liveStatus(m.source.Endpoints())
+		a.LiveStatus = liveStatusOf(m.source.Endpoints())
 		if r.Load {
 			a.Load = m.load()
 		}
 		if r.Report {
 			st := m.nodeStatus()
-			a.Report = new(m.healthReport(&st, a.LiveStatus))
+			a.Report = new(m.healthReport(&st))
 		}
 	case r.Checksums:
 		a.Checksums = m.checksums()

@@ -14,8 +14,8 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// A Finding is a problem or another event, with the period during which it was observed. As in
-// lateral doctor, its text has three parts: Saw, Why and Do.
+// A Finding is the record of a health.Problem, or of something that happened, with the period during
+// which it was observed. Its JSON form is sent to peers and stored on disk.
 type Finding struct {
 	Kind    string       `json:"kind"`
 	Subject string       `json:"subject"` // a member or a region
@@ -51,11 +51,24 @@ const (
 	kindPrimary = "primary" // Subject is the new primary
 )
 
+func eventOf(p health.Problem) Finding {
+	return Finding{Kind: p.Code, Subject: p.Subject, Level: p.Level, Saw: p.Text, Cause: strings.Join(p.Details, "; ")}
+}
+
 // sampledFinding returns a finding for the health condition with the given code. subject and value
 // fill in the condition's message.
 func sampledFinding(code, subject, value, cause string) Finding {
-	p := health.Lookup(code).Describe(health.Problem{Subject: subject, Value: value})
-	return Finding{Kind: code, Subject: subject, Level: p.Level, Saw: p.Text, Cause: cause}
+	return eventOf(health.Lookup(code).Describe(health.Problem{Subject: subject, Value: value, Details: []string{cause}}))
+}
+
+// problem returns the problem that the event records.
+func (f *Finding) problem() health.Problem {
+	p := health.Lookup(f.Kind).Describe(health.Problem{Subject: f.Subject, Text: f.Saw, Lasted: time.Duration(f.Until-f.Since) * time.Second})
+	p.Code, p.Level = f.Kind, f.Level
+	if f.Cause != "" {
+		p.Details = []string{f.Cause}
+	}
+	return p
 }
 
 // A Reporter is a Source that also provides the node's full status. The status reveals conditions
@@ -65,31 +78,16 @@ type Reporter interface{ Status() cache.Status }
 // linkingTime is how long a node that has just started may take to link with its peers.
 const linkingTime = 3 * time.Second
 
-// statusFindings converts the problems in a node's status into findings, so that they appear in
-// every member's overview.
+// statusFindings converts the problems in a node's status into events.
 func statusFindings(st *cache.Status) (out []Finding) {
 	// Until a new process has links, all other hosts appear to be down. Do not record that as their
-	// failure.
+	// failure. Nor is it an event that a process is unready while it starts or stops.
 	linking := st.Now.Sub(st.Started) < linkingTime
 	wanted := func(c *health.Condition) bool {
-		ofStart := linking && (c.Code == health.HostMissing || c.UsualAtStart > 0)
-		return c.Find != nil && !c.Sampled && c.ShownIn(health.InOverview) && !ofStart
+		return c.Level > health.OK && c.Unready == "" && !(linking && (c.Fault || c.Relative))
 	}
 	for _, p := range health.Of(*st).Select(wanted) {
-		out = append(out, Finding{Kind: p.Code, Subject: p.Subject, Level: p.Level, Saw: p.Text, Cause: strings.Join(p.Details, "; ")})
-	}
-	return out
-}
-
-// faultEvents converts the faults that statusFindings leaves out, such as an endless script or a full
-// disk, into events. The overview gets these faults from the verdict, which has no past.
-func faultEvents(st *cache.Status) (out []Finding) {
-	if st.Now.Sub(st.Started) < linkingTime {
-		return nil
-	}
-	for _, p := range health.Of(*st).Select(func(c *health.Condition) bool { return c.Fault && !c.ShownIn(health.InOverview) }) {
-		p = health.ForAllDatabases(st, p)
-		out = append(out, Finding{Kind: p.Code, Subject: p.Subject, Level: p.Level, Saw: p.Text})
+		out = append(out, eventOf(health.ForAllDatabases(st, p)))
 	}
 	return out
 }
@@ -173,9 +171,8 @@ func mergeFindings(all []Finding, nouns textfmt.Nouns) []Finding {
 			}
 			continue
 		}
-		c := health.Lookup(f.Kind)
-		p := c.Describe(health.Problem{Subject: f.Subject})
-		f.Topic, f.Why, f.Do = c.Topic, p.Why, p.RemedyLine()
+		p := f.problem()
+		f.Topic, f.Why, f.Do = p.Condition().Topic, p.Why, p.RemedyLine()
 		latest[id], out = len(out), append(out, f)
 	}
 	return out

@@ -19,17 +19,15 @@ import (
 
 // Health is the current state of the cluster, as the overview page shows it.
 type Health struct {
-	Now      int64         `json:"now"` // Unix time
-	Status   health.Status `json:"status"`
-	Tiles    []health.Tile `json:"tiles"`
-	Findings []Finding     `json:"findings"` // the worst first
-	Notes    []string      `json:"notes"`    // members that are not included, and why
+	Now    int64         `json:"now"` // Unix time
+	Status health.Status `json:"status"`
+	Tiles  []health.Tile `json:"tiles"`
+	Notes  []string      `json:"notes"` // members that are not included, and why
 }
 
-// A liveStatus is the current state of one member, as the member reports it to its peers.
+// A liveStatus is the current state of one member's links, as the member reports it to its peers.
 type liveStatus struct {
-	Findings []Finding     `json:"findings,omitempty"`
-	Delay    time.Duration `json:"delay,omitempty"` // the delay of its slowest link
+	Delay time.Duration `json:"delay,omitempty"` // the delay of its slowest link
 	// Unconfirmed is set if a link is down, or some member has not confirmed changes in time.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
@@ -52,9 +50,7 @@ const (
 	liveStatusPerPeer = 4 * time.Millisecond
 )
 
-// liveStatus returns this node's current state. It examines the links directly, and takes the
-// conditions that depend on counters from the latest samples.
-func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
+func liveStatusOf(endpoints []Endpoint) (p liveStatus) {
 	for e, l := range links(endpoints) {
 		if !e.stalled(l) {
 			p.Delay = max(p.Delay, l.Delay)
@@ -62,21 +58,25 @@ func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 		age := time.Duration(e.Stable.Millis) * time.Millisecond
 		p.Unconfirmed = p.Unconfirmed || l.Down != "" || !e.Stable.Known || age > behindHeartbeats*e.Heartbeat
 	}
-	now := m.source.Now()
+	return p
+}
+
+// sampledProblems returns this node's problems that its status does not reveal. It examines the links
+// directly, and takes the conditions that depend on counters from the latest samples.
+func (m *Monitor) sampledProblems() (list []health.Problem) {
+	now, endpoints := m.source.Now(), m.source.Endpoints()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, f := range append(linkFindings(m.name, endpoints), m.replicas.findings()...) {
-		p.Findings = append(p.Findings, m.journal.observe(now, f))
-	}
-	// Add the sampled conditions that describe an ongoing state, such as a region that refuses
-	// commands. They have no Linger, and are current only if the latest sample found them.
-	for _, f := range m.recorder.findings {
-		if f.Kind != kindLeft && health.Lookup(f.Kind).Linger == 0 {
-			p.Findings = append(p.Findings, m.journal.observe(now, f))
+	// A condition without Linger describes a state, such as a stalled link. The journal knows how long
+	// the state has lasted. Each host finds the missing links by itself.
+	for _, f := range slices.Concat(linkFindings(m.name, endpoints), m.replicas.findings(), m.recorder.findings) {
+		if c := health.Lookup(f.Kind); c.Sampled && c.Linger == 0 {
+			if f = m.journal.observe(now, f); !c.Relative {
+				list = append(list, f.problem())
+			}
 		}
 	}
-	// Add the conditions that describe a brief event, such as an eviction. They stay current for
-	// their Linger time after they happened, so take them from the journal.
+	// A brief event, such as an eviction, stays current for its Linger time.
 	for _, f := range m.journal {
 		if f.Kind == health.Colliding && m.recorder.regions[f.Subject].collisions == 0 {
 			// The region's collision counter is zero, so the collision happened before a restart,
@@ -84,10 +84,10 @@ func (m *Monitor) liveStatus(endpoints []Endpoint) (p liveStatus) {
 			continue
 		}
 		if f.ongoing(now) && health.Lookup(f.Kind).Linger > 0 {
-			p.Findings = append(p.Findings, f)
+			list = append(list, f.problem())
 		}
 	}
-	return p
+	return list
 }
 
 // briefEventHold is how long RecentEvents lists an event. It exceeds the scrape interval of any Prometheus.
@@ -208,8 +208,7 @@ func (m *Monitor) refreshLiveStatuses(ctx context.Context) {
 // Health returns the combined current state of this node and all members that it can reach.
 func (m *Monitor) Health(ctx context.Context) Health {
 	m.refreshLiveStatuses(ctx)
-	sum := m.liveStatus(m.source.Endpoints())
-	findings, absent := observedBy(m.name, sum.Findings), absences{}
+	sum, absent := liveStatusOf(m.source.Endpoints()), absences{}
 	var reports []health.Report
 	m.mu.Lock()
 	m.lastHealthCall = time.Now()
@@ -217,27 +216,29 @@ func (m *Monitor) Health(ctx context.Context) Health {
 	for _, p := range m.knownLiveStatuses() {
 		absent.add(p.name, p.err)
 		reports = append(reports, p.reportOf(p.name))
-		findings = append(findings, observedBy(p.name, p.LiveStatus.Findings)...)
 		sum.Delay, sum.Unconfirmed = max(sum.Delay, p.LiveStatus.Delay), sum.Unconfirmed || p.LiveStatus.Unconfirmed
 	}
 	replicas := m.replicas
 	m.mu.Unlock()
-	// Evaluate the reports, and add the problems that no sample has revealed to the findings.
 	st := m.nodeStatus()
-	verdict, nouns := m.evaluate(&st, sum, reports), health.NounsOf(st)
-	sum.Findings = withProblems(mergeFindings(findings, nouns), &verdict)
-	slices.SortFunc(sum.Findings, func(a, b Finding) int {
-		return cmp.Or(cmp.Compare(b.Level, a.Level), cmp.Compare(len(b.Members), len(a.Members)), cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Kind, b.Kind))
-	})
-	return Health{Now: m.source.Now().Unix(), Status: verdict, Tiles: tiles(&sum, &st, 1+len(reports), replicas), Findings: sum.Findings, Notes: absent.notes()}
+	h := Health{Now: m.source.Now().Unix(), Status: m.evaluate(&st, reports), Tiles: quietTiles(sum, &st, 1+len(reports), replicas), Notes: absent.notes()}
+	h.Require(true)
+	return h
 }
 
-// tiles builds the four tiles of the overview. sum is the merged live status of all members, with
-// the worst findings first, and st is this node's status.
+// Require applies health.Status.Require to the verdict, and shows the verdict's problems on the tiles.
+func (h *Health) Require(complete bool) {
+	h.Status.Require(complete)
+	for i, t := range h.Tiles {
+		h.Tiles[i] = t.Showing(&h.Status)
+	}
+}
+
+// quietTiles returns the four tiles of the overview as they are while their topics have no problem. sum
+// is the merged live status of all members, and st is this node's status.
 //
-// A tile without a finding shows that its topic has no problem now. It must not claim that nothing
-// has happened: a cache evicts keys without a finding, and findings expire.
-func tiles(sum *liveStatus, st *cache.Status, members int, replicas replicaComparison) []health.Tile {
+// A tile must not claim that nothing has happened: evictions from a cache are no problem, and problems end.
+func quietTiles(sum liveStatus, st *cache.Status, members int, replicas replicaComparison) []health.Tile {
 	nouns := health.NounsOf(*st)
 	mesh := health.Tile{Topic: health.TopicMesh, Title: nouns.Either("Mesh", "Network"), Headline: "All links up", Detail: textfmt.Count(members, nouns.Node())}
 	agreement := health.Tile{Topic: health.TopicAgreement, Title: "Replication", Headline: "In sync", Detail: "linked peers acknowledge changes within " + Seconds.Format(sum.Delay.Seconds())}
@@ -246,6 +247,9 @@ func tiles(sum *liveStatus, st *cache.Status, members int, replicas replicaCompa
 	if members == 1 {
 		mesh.Headline, mesh.Detail = "Single "+nouns.Node(), "no Lateral peer is linked"
 		agreement.Headline, agreement.Detail, speed.Detail = "No peers", "no replica is connected", "no links to measure"
+	}
+	if health.Standalone(st) {
+		mesh.Headline, mesh.Detail = "Standalone", "to add a host: lateral invite"
 	}
 	switch missing := missingReplica(st); {
 	case missing != nil:
@@ -258,27 +262,7 @@ func tiles(sum *liveStatus, st *cache.Status, members int, replicas replicaCompa
 	case members > 1:
 		agreement.Detail += replicas.summary(nouns)
 	}
-	// The worst finding of a topic replaces the tile's all-clear text.
-	out := []health.Tile{mesh, agreement, loss, speed}
-	for i := range out {
-		t := &out[i]
-		of := slices.DeleteFunc(slices.Clone(sum.Findings), func(f Finding) bool { return f.Topic != t.Topic })
-		if len(of) > 0 {
-			t.Level, t.Headline, t.Detail = of[0].Level, health.Lookup(of[0].Kind).Headline, of[0].Saw
-		}
-		if len(of) > 0 && of[0].Kind == health.Colliding {
-			t.Detail += "; set " + cache.OrderedLine(of[0].Subject)
-		}
-		// One dead host causes several findings, so count their subjects.
-		subjects := map[string]bool{}
-		for _, f := range of {
-			subjects[textfmt.Host(cmp.Or(f.Subject, of[0].Subject))] = true
-		}
-		if len(subjects) > 1 {
-			t.Detail += "; " + textfmt.Count(len(subjects)-1, "more problem")
-		}
-	}
-	return out
+	return []health.Tile{mesh, agreement, loss, speed}
 }
 
 // missingReplica returns a listed host that holds keys and is down, or nil if there is none.

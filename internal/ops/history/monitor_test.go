@@ -124,7 +124,7 @@ func TestReplicasDiffer(t *testing.T) {
 	}{{"a", 0, 0}, {"b", 0, 0}, {"c", 0, 0}, {"c", 1, 1}, {"c", 1, 1}, {"d", 1, 1}, {"a", 1, 0}} {
 		b.sum, m.lastHealthCall = step.sum, time.Now()
 		m.compareReplicas(t.Context())
-		if got := m.liveStatus(nil).Findings; a.verified != step.verified || len(got) != step.differ {
+		if got := m.sampledProblems(); a.verified != step.verified || len(got) != step.differ {
 			t.Errorf("round %d: verified %d times, %+v; want %d times and %d findings", i, a.verified, got, step.verified, step.differ)
 		}
 	}
@@ -174,7 +174,7 @@ func TestProblemEndsAfterTheClockIsSetBack(t *testing.T) {
 	}{{0, 0, 0}, {3600, 1, 1}, {1, 1, 1}, {10, 1, 0}, {3600, 1, 0}} {
 		source.unix, redis.Refused = epoch+step.at, step.refused
 		m.record()
-		if got := m.liveStatus(nil).Findings; len(got) != step.problems {
+		if got := m.sampledProblems(); len(got) != step.problems {
 			t.Errorf("at %d: problems = %v, want %d", step.at, got, step.problems)
 		}
 	}

@@ -35,8 +35,7 @@ type recorder struct {
 
 	seconds float32 // the length of the current sampling interval
 	values  map[seriesKey]float32
-	// findings holds the problems that the latest sample found. Problems of links are not included,
-	// because liveStatus checks the links on every call.
+	// findings holds the events that the counters of the latest sample have revealed.
 	findings []Finding
 }
 
@@ -65,7 +64,7 @@ const maxLate = 5
 func (m *Monitor) record() {
 	now, endpoints, regions := m.source.Now(), m.source.Endpoints(), m.source.Regions()
 	status := m.nodeStatus()
-	inStatus, faults := statusFindings(&status), faultEvents(&status)
+	inStatus := statusFindings(&status)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := &m.recorder
@@ -79,7 +78,7 @@ func (m *Monitor) record() {
 	}
 	// Compute the values and findings of this interval.
 	clear(r.values)
-	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), inStatus
+	r.at, r.seconds, r.findings = now, float32(now.Sub(previous).Seconds()), nil
 	r.values[seriesKey{metric: metricUp}], r.values[seriesKey{metric: metricProcess}] = 1, processBytes()
 	memory := make(map[string]cache.RegionMemory, len(regions))
 	for _, used := range status.Memory.Regions {
@@ -115,7 +114,7 @@ func (m *Monitor) record() {
 	for at := max(previous.Unix(), now.Unix()-maxLate); at < now.Unix(); at++ {
 		m.store.add(at, 1, r.values)
 	}
-	all := slices.Concat(linkFindings(m.name, endpoints), r.findings, faults)
+	all := slices.Concat(linkFindings(m.name, endpoints), r.findings, inStatus)
 	// Limit the findings per sample, or they would push each other out of the journal every second.
 	for _, f := range all[:min(len(all), maxEvents/2)] {
 		m.journal.observe(now, f)

@@ -3,10 +3,7 @@
 package history
 
 import (
-	"cmp"
 	"context"
-	"slices"
-	"strings"
 	"time"
 
 	"lateral/internal/base/cache"
@@ -50,11 +47,11 @@ func (m *Monitor) status(ctx context.Context, ask func(context.Context, []peer, 
 	m.lastStatusCall = time.Now()
 	m.mu.Unlock()
 	st := m.nodeStatus()
-	return m.evaluate(&st, m.liveStatus(m.source.Endpoints()), reports), ctx.Err()
+	return m.evaluate(&st, reports), ctx.Err()
 }
 
-func (m *Monitor) evaluate(st *cache.Status, own liveStatus, peers []health.Report) health.Status {
-	return health.Evaluate(st, append([]health.Report{m.healthReport(st, own)}, peers...)...)
+func (m *Monitor) evaluate(st *cache.Status, peers []health.Report) health.Status {
+	return health.Evaluate(st, append([]health.Report{m.healthReport(st)}, peers...)...)
 }
 
 func (m *Monitor) nodeStatus() cache.Status {
@@ -72,8 +69,8 @@ func (m *Monitor) UseReasons(reasons func(*cache.Status) []cache.Reason) {
 	m.reasons = reasons
 }
 
-// healthReport builds this node's health report from its status and from the sampled findings in p.
-func (m *Monitor) healthReport(st *cache.Status, p liveStatus) health.Report {
+// healthReport builds this node's health report from its status and its samples.
+func (m *Monitor) healthReport(st *cache.Status) health.Report {
 	m.mu.Lock()
 	reasons, clients := m.reasons, m.clients
 	m.mu.Unlock()
@@ -82,23 +79,10 @@ func (m *Monitor) healthReport(st *cache.Status, p liveStatus) health.Report {
 	if clients != nil {
 		r.Host.Clients, _ = clients()
 	}
-	for _, f := range p.Findings {
-		// Add only the conditions that a status cannot reveal, which have no Find function.
-		// ReportOf has evaluated the status, and the status is more recent than the samples.
-		if health.Lookup(f.Kind).Find == nil {
-			f.addTo(&r)
-		}
+	for _, p := range m.sampledProblems() {
+		r.Add(p)
 	}
 	return r
-}
-
-func (f *Finding) addTo(r *health.Report) {
-	p := health.Lookup(f.Kind).Describe(health.Problem{Subject: f.Subject, Text: f.Saw})
-	p.Code, p.Level = f.Kind, f.Level
-	if f.Cause != "" {
-		p.Details = []string{f.Cause}
-	}
-	r.Add(p, time.Duration(f.Until-f.Since)*time.Second)
 }
 
 // maxProblems limits how many problems, and how many warnings, are accepted from one peer.
@@ -111,7 +95,7 @@ func (a *peerAnswer) reportOf(peer string) (r health.Report) {
 	case a.overdue:
 		r.Add(health.Lookup(health.NoAnswer).Describe(health.Problem{Subject: peer, Text: textfmt.Host(peer) + " does not respond",
 			Why:    "the process hangs, or the network drops its packets",
-			Remedy: "run lateral status on that host, and read its log"}), 0)
+			Remedy: "run lateral status on that host, and read its log"}))
 		return r
 	case a.Report != nil:
 		r = *a.Report
@@ -119,18 +103,4 @@ func (a *peerAnswer) reportOf(peer string) (r health.Report) {
 	}
 	r.Host.Name = peer // do not let a peer report under another name
 	return r
-}
-
-// withProblems appends a finding for each problem in s whose code is not among findings yet.
-// Otherwise a tile of the dashboard could show OK while s has a problem that belongs to that tile.
-func withProblems(findings []Finding, s *health.Status) []Finding {
-	sampled := findings
-	for _, p := range s.Problems {
-		if !slices.ContainsFunc(sampled, func(f Finding) bool { return f.Kind == p.Code }) {
-			findings = append(findings, Finding{Kind: p.Code, Subject: p.Subject, Level: min(max(p.Level, health.Warning), health.Failure), Saw: p.Text,
-				Cause: strings.Join(p.Details, "; "), Since: s.Now.Unix(), Until: s.Now.Unix(),
-				Topic: cmp.Or(p.Condition().Topic, health.TopicMesh), Why: p.Why, Do: p.RemedyLine(), Members: p.Hosts})
-		}
-	}
-	return findings
 }

@@ -256,7 +256,7 @@ func TestCacheThatEvictsIsHealthy(t *testing.T) {
 		refused := s.fill(2)
 		time.Sleep(2 * time.Second)
 		st, page := s.status(2), s.Nodes[2].History().Health(s.T.Context())
-		if refused || st.Databases[0].Keys >= 40 || st.Summary != "healthy" || len(page.Findings) > 0 {
+		if refused || st.Databases[0].Keys >= 40 || st.Summary != "healthy" || len(problemsOf(page)) > 0 {
 			s.T.Errorf("refused = %t, health = %+v; want evictions, no refusal and no findings", refused, page)
 		}
 	})

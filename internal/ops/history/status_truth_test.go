@@ -51,7 +51,7 @@ func TestWaitingReplicaGivesTheCommand(t *testing.T) {
 		for place, text := range map[string]string{
 			"error reply": s.Client(2).Do("GET", "k"),
 			"log":         s.Nodes[2].Log(),
-			"dashboard":   fmt.Sprint(s.Nodes[2].History().Health(s.T.Context()).Findings),
+			"dashboard":   fmt.Sprint(problemsOf(s.Nodes[2].History().Health(s.T.Context()))),
 		} {
 			if !strings.Contains(text, "lateral takeover") {
 				s.T.Errorf("%s = %s, want the command lateral takeover", place, text)

@@ -35,7 +35,7 @@ func TestAllowChange(t *testing.T) {
 				Members: []cache.Member{{ID: "1", Node: "1", Receive: true}, {ID: "2", Node: "2", Receive: true}},
 				Matrix:  []cache.Row{{ID: "1", Up: []string{"2"}}, {ID: "2", Up: []string{"1"}}},
 				Links:   []cache.LinkStatus{{PeerID: "2", Protocol: "mesh", Differences: []cache.SettingDifference{c.difference}}}}}}
-		r, _ := Merge([]Answer{{Client: web.NewClient("web", ""), Status: st}}, c.wanted)
+		r := Merge([]Answer{{Client: web.NewClient("web", ""), Status: st}}, c.wanted)
 		if r.Complete {
 			t.Errorf("%s: complete without --wait", name)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
+	"lateral/internal/ops/health"
 )
 
 // The printed connectivity matrix marks a link as missing only if the two members should be connected. Two send-only
@@ -21,7 +22,7 @@ func TestGroupMatrix(t *testing.T) {
 	d := member("d", "h4", false)
 	st := cache.Status{Endpoints: []cache.EndpointStatus{{Endpoint: "L", ID: "a", Cluster: "x", Group: "224.0.0.1:1", Members: []cache.Member{a, b, c, d},
 		Matrix: []cache.Row{{ID: "a", Up: []string{"b"}, Down: map[string]string{"c": "refused"}}, {ID: "b", Up: []string{"a", "c", "d"}}, {ID: "c", Up: []string{"b"}}, {ID: "d", Up: []string{"b"}}}}}}
-	gs := groupReports([]cache.Status{st})
+	gs := health.Of(st).Groups()
 	if len(gs) != 1 || gs[0].Expected != 5 || gs[0].Present != 3 {
 		t.Fatalf("groups = %+v, want one with 3 of 5 links", gs)
 	}

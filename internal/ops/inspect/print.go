@@ -93,7 +93,7 @@ func printLinks(s *console.Screen, links []cache.LinkStatus) {
 const maxMatrixMembers = 16
 
 // printGroup prints a group as a matrix of its members.
-func printGroup(s *console.Screen, g Group) {
+func printGroup(s *console.Screen, g health.Group) {
 	if g.Standalone && len(g.Members) > 0 {
 		s.Printf("%s is %s\n", s.Nouns.Name(g.Members[0].Host+"/"+g.Members[0].Service), StandaloneText)
 		return
@@ -133,10 +133,10 @@ func printGroup(s *console.Screen, g Group) {
 			switch {
 			case i == j:
 				mark = console.Cell{Text: "·", Color: console.Faint}
-			case g.Missing[[2]string{MemberKey(m), MemberKey(o)}]:
+			case g.Lacks(m, o):
 				mark = console.Cell{Text: "✗", Color: console.Red}
-			case !m.Receive && !o.Receive && m.ID != "" && o.ID != "":
-				mark = console.Cell{Text: "–", Color: console.Faint} // two send-only members need no link
+			case health.NeedNoLink(m, o):
+				mark = console.Cell{Text: "–", Color: console.Faint}
 			}
 			s.Printf("  %s", s.Paint(mark.Color, mark.Text))
 		}

@@ -98,12 +98,12 @@ func TestRoundTripText(t *testing.T) {
 func TestRemarkable(t *testing.T) {
 	r := cache.RegionStatus{Stats: cache.Stats{Gaps: 1, SyncRounds: 2, SyncBytesIn: 9},
 		Disks: []cache.DiskStatus{{Works: true, Restored: 3}}, Remotes: []cache.RemoteStatus{{Works: true, Gaps: 3}}}
-	if Remarkable(&r) {
+	if health.Remarkable(&r) {
 		t.Error("syncs, gaps or restored elements are remarkable")
 	}
 	for i, counter := range []*uint64{&r.Stats.Collisions, &r.Disks[0].Lost, &r.Remotes[0].Odd} {
 		*counter = 1
-		if !Remarkable(&r) {
+		if !health.Remarkable(&r) {
 			t.Errorf("event %d is not remarkable", i)
 		}
 		*counter = 0

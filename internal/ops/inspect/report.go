@@ -18,13 +18,13 @@ import (
 // output of lateral mesh --json.
 type Report struct {
 	cache.MeshStatus
-	Healthy     bool          `json:"healthy"`                // copied from Status
-	OneHost     bool          `json:"one_host,omitempty"`     // no other host has been heard
-	Wanted      int           `json:"nodes_wanted,omitempty"` // the minimum number of nodes, from --nodes
-	Services    []Service     `json:"services"`               // the services that were queried
-	Groups      []Group       `json:"groups"`
-	Replicated  []Replicated  `json:"seen"`            // how far replication has progressed, for each endpoint on this host
-	Replication []Replication `json:"order,omitempty"` // one for each service that has databases
+	Healthy     bool           `json:"healthy"`                // copied from Status
+	OneHost     bool           `json:"one_host,omitempty"`     // no other host has been heard
+	Wanted      int            `json:"nodes_wanted,omitempty"` // the minimum number of nodes, from --nodes
+	Services    []Service      `json:"services"`               // the services that were queried
+	Groups      []health.Group `json:"groups"`
+	Replicated  []Replicated   `json:"seen"`            // how far replication has progressed, for each endpoint on this host
+	Replication []Replication  `json:"order,omitempty"` // one for each service that has databases
 
 	Problems []health.Problem `json:"problems,omitempty"` // all problems found in the services' status
 
@@ -56,52 +56,52 @@ type Service struct {
 // Survey queries the services for their status and merges the answers. The report is incomplete if
 // fewer than wanted nodes are known.
 func Survey(ctx context.Context, cs []*web.Client, wanted int) *Report {
-	r, nodes := Merge(Ask(ctx, cs), wanted)
-	for _, n := range nodes {
-		for _, e := range n.Endpoints {
-			r.Notes = append(r.Notes, lossNotes(&n, &e)...)
-		}
-	}
-	return r
+	return Merge(Ask(ctx, cs), wanted)
 }
 
-// Merge builds a report from the answers of services. It also returns the status of each service
-// that answered.
-func Merge(answers []Answer, wanted int) (r *Report, nodes []cache.Status) {
-	r = &Report{Wanted: wanted, Services: []Service{}, answers: answers}
+// HostOf returns the answers of a host's services as the input for the health conditions.
+func HostOf(answers []Answer, wanted int) *health.Cluster {
 	unanswered := map[string]error{}
-	// Separate the services that answered from those that did not.
-	for _, h := range answers {
-		if h.Err != nil {
-			r.Services = append(r.Services, Service{Service: h.Client.Service, Error: h.Err.Error()})
-			unanswered[h.Client.Service] = h.Err
-			continue
-		}
-		r.Services = append(r.Services, Service{Host: h.Status.Host, Service: h.Status.Service, PID: h.Status.PID})
-		nodes = append(nodes, h.Status)
-		r.Notes = append(r.Notes, remoteTiers(h.Status)...)
-		for _, e := range h.Status.Endpoints {
-			if !e.Standalone {
-				r.Replicated = append(r.Replicated, replicated(h.Status, e))
-			}
+	for _, a := range answers {
+		if a.Err != nil {
+			unanswered[a.Client.Service] = a.Err
 		}
 	}
-	notes := append(r.Notes, javaLimits(nodes)...)
-	// Evaluate the links of all services together, including the links that isolated endpoints
-	// should have.
-	expected := expectIsolated(nodes)
-	cluster := health.Cluster{Nodes: expected, Unanswered: unanswered, Wanted: wanted, Isolated: countIsolated(nodes)}
-	r.MeshStatus = cluster.Mesh()
-	r.Notes = append(r.Notes, notes...)
-	r.Groups = groupReports(expected)
+	return health.OfHost(Statuses(answers), unanswered, wanted)
+}
+
+// Notes describes the remote tiers and the Java peers of the nodes.
+func Notes(nodes []cache.Status) (notes []string) {
+	for _, n := range nodes {
+		notes = append(notes, remoteTiers(n)...)
+	}
+	return append(notes, javaLimits(nodes)...)
+}
+
+// Merge builds a report from the answers of services.
+func Merge(answers []Answer, wanted int) *Report {
+	nodes, host := Statuses(answers), HostOf(answers, wanted)
+	r := &Report{MeshStatus: host.Mesh(), Groups: host.Groups(), Wanted: wanted, Services: []Service{}, answers: answers}
+	r.Notes = append(r.Notes, Notes(nodes)...)
 	r.Replication, r.Nouns = replications(nodes), health.NounsOf(nodes...)
-	r.allStandalone = AllStandalone(nodes)
+	r.allStandalone = health.AllStandalone(nodes)
 	r.OneHost, r.refusesPeers = health.OnOneHost(nodes...), refusesNeighbours(nodes)
 	r.linksComplete, r.restarted = len(r.Missing) == 0, justStarted(nodes)
-	for _, p := range cluster.Problems() {
+	for _, p := range host.Problems() {
 		r.addProblem(p)
 	}
-	return r, nodes
+	for _, a := range answers {
+		if a.Err != nil {
+			r.Services = append(r.Services, Service{Service: a.Client.Service, Error: a.Err.Error()})
+			continue
+		}
+		r.Services = append(r.Services, Service{Host: a.Status.Host, Service: a.Status.Service, PID: a.Status.PID})
+		for _, e := range a.Status.Endpoints {
+			r.Notes = append(r.Notes, lossNotes(&a.Status, &e)...)
+		}
+	}
+	r.Replicated = ReplicatedOf(nodes)
+	return r
 }
 
 // addProblem adds p to the report. If p makes a service unready, or makes lateral mesh fail without
@@ -116,8 +116,6 @@ func (r *Report) addProblem(p health.Problem) {
 	}
 	if c.Unsettled {
 		r.Complete, r.unsettled = false, true
-	}
-	if c.Unsettled && c.ShownIn(health.InMesh) {
 		r.Notes = append(r.Notes, p.Text)
 	}
 	if p.Code == health.TooFewNodes || p.Code == health.NoAnswer {
@@ -127,15 +125,19 @@ func (r *Report) addProblem(p health.Problem) {
 
 // Summary returns the report as one line.
 func (r *Report) Summary() string {
-	word := "incomplete"
 	if r.Complete {
-		word = "complete"
+		return "mesh complete: " + r.Counts()
 	}
+	return "mesh incomplete: " + r.Counts()
+}
+
+// Counts formats the numbers of links, nodes and faults.
+func (r *Report) Counts() string {
 	// Only Java nodes are connected. Links to them are not counted, so omit "0 of 0 links".
 	if r.Expected == 0 && r.JavaNodes > 0 {
-		return fmt.Sprintf("mesh %s: %s%s", word, r.nodesText(), r.faultsText())
+		return r.nodesText() + r.faultsText()
 	}
-	return fmt.Sprintf("mesh %s: %d of %d links, %s%s", word, r.Present, r.Expected, r.nodesText(), r.faultsText())
+	return fmt.Sprintf("%d of %d links, %s%s", r.Present, r.Expected, r.nodesText(), r.faultsText())
 }
 
 // hint returns advice on what to do if links or nodes are missing, or "" if there is none.
@@ -187,8 +189,16 @@ type Replicated struct {
 	Stable cache.StableStatus `json:"stable"`
 }
 
-func replicated(st cache.Status, e cache.EndpointStatus) Replicated {
-	return Replicated{Name: st.Host + "/" + st.Service + " " + e.Endpoint, Stable: e.Stable}
+// ReplicatedOf returns the progress of each endpoint that accepts peers.
+func ReplicatedOf(nodes []cache.Status) (list []Replicated) {
+	for _, n := range nodes {
+		for _, e := range n.Endpoints {
+			if !e.Standalone {
+				list = append(list, Replicated{Name: n.Host + "/" + n.Service + " " + e.Endpoint, Stable: e.Stable})
+			}
+		}
+	}
+	return list
 }
 
 // nodeOf returns the display name of the node that has the problem p: the host for Redis users, and

@@ -10,6 +10,9 @@ import (
 	"lateral/internal/base/cache"
 )
 
+// StandaloneText describes a standalone node, which is not expected to have peers.
+const StandaloneText = "standalone, with no port for peers. To add a host: lateral invite"
+
 func pidText(pid int) string {
 	if pid == 0 {
 		return ""

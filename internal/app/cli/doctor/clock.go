@@ -14,20 +14,14 @@ import (
 	"lateral/internal/ops/health"
 )
 
-// clocks returns the check for clock skew between hosts. If this host's clock is wrong, the finding
-// includes a command that corrects it.
+const checkClock = "clock"
+
+// clocks returns the check that shows how well the clocks of the hosts agree.
 func clocks(running []cache.Status) doctor.Check {
-	return doctor.Check{Name: "clock", Run: func(context.Context) (all []doctor.Finding) {
-		for _, p := range problems("clock", running...) {
-			f := doctor.FindingOf(p)
-			if !p.Elsewhere {
-				f.Run = setClockCommand()
-			}
-			all = append(all, f)
-		}
+	return doctor.Check{Name: checkClock, Run: func(context.Context) []doctor.Finding {
 		skews := health.Skews(running)
-		if len(all) > 0 || len(skews) == 0 {
-			return all
+		if len(skews) == 0 {
+			return nil
 		}
 		var worst time.Duration
 		for _, skew := range skews {

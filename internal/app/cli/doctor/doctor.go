@@ -8,7 +8,7 @@
 //
 //   - doctor.go: the command, which assembles all checks.
 //   - services.go: which services are checked.
-//   - health.go: how the problems of running services become findings.
+//   - verdict.go: how the verdict of the running services becomes findings.
 //   - neighbours.go: discovery of other hosts by multicast.
 //   - edit.go: the sed commands that findings offer as fixes.
 package doctor
@@ -62,7 +62,8 @@ delivery, reachability of peers, ports, packet filter, name resolution, file
 limits, disk space, the state directory, disk and remote tiers, the cluster secret,
 Java nodes, the SQL witness and the configuration. It changes nothing and uses only
 the configured interfaces. Of a packaged service it also checks the flags file, and
-what the user lateral may read and write.
+what the user lateral may read and write. It also lists the problems that the running
+services report.
 
 Each finding has an observation, its consequence ("why:") and a remedy: "run:" is
 a command that fixes it now, "do:" has manual steps and how to make the fix
@@ -86,7 +87,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	if c.Cluster {
 		return c.survey(ctx, s)
 	}
-	running := c.running(ctx)
+	answers := c.ask(ctx)
+	running := inspect.Statuses(answers)
 	list, unseen, err := c.services(running)
 	if err != nil {
 		return err
@@ -95,7 +97,8 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	// First collect what the configuration requires of this host: ports, peers, multicast groups
 	// and directories.
 	o := doctor.Options{Timeout: max(c.Timeout, c.Listen+dialTimeout), Config: unseen,
-		Standalone: allStandalone(services), NoJava: !concernsJava(running, services)}
+		Standalone: allStandalone(services), NoJava: !concernsJava(running, services),
+		Verdict: findingsOf(verdictOf(ctx, answers), running, services)}
 	for _, f := range ccf.CheckHost(services...) {
 		if f.Severity != ccf.Note {
 			o.Config = append(o.Config, fileFinding(f, services))
@@ -115,30 +118,26 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	if len(o.Groups) > 0 && wantMembers(services) {
 		o.Neighbours = findNeighbours(running, services, c.Listen)
 	}
-	if len(o.Groups) == 0 {
-		o.Checks = append(o.Checks, aloneWithoutDiscovery(running))
-	}
 	dir, err := filepath.Abs(c.Dir())
 	if err != nil {
 		return err
 	}
 	o.WritableDirs = append(o.WritableDirs, doctor.WritableDir{Path: dir, For: "sockets of services", Need: 1 << 20})
 	// Then add this package's own checks. Some of them need a running service.
-	o.Checks = append(o.Checks, advertisedAddresses(services), security(running, list), diskTier(running, list),
-		remoteTier(running, services), persistence(running, list...))
+	o.Checks = append(o.Checks, advertisedAddresses(services), security(running, list), diskTier(list),
+		remoteTier(services), persistence(running, list...))
 	if len(running) == 0 && len(c.Config) == 0 {
 		o.Checks = append(o.Checks, noService(c.NoService(web.SystemDir), list))
 	}
 	if len(running) > 0 {
 		o.Checks = append(o.Checks, memory(running, sysinfo.RAM()))
-		o.Checks = append(o.Checks, clocks(running), regionSettingsMatch(running, services), peersMoved(running, services, sysinfo.SystemLookup))
-		o.Last = append(o.Last, links(running), c.sqlWitness(running), c.health(running))
+		o.Checks = append(o.Checks, clocks(running), regionSettingsMatch(running), peersMoved(running, services, sysinfo.SystemLookup))
+		o.Last = append(o.Last, links(running), c.sqlWitness(running))
 	}
 	if len(o.Groups) > 0 {
 		o.Checks = append(o.Checks, javaNodes(running, services).Checks()...)
 	}
 	r := doctor.Run(ctx, o)
-	adviseUpgrade(r.Findings)
 	r.Nouns = health.NounsOf(running...)
 	if c.JSON {
 		err = s.Out.JSON(r)
@@ -172,7 +171,7 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 		return err
 	}
 	r := doctor.Cluster(surveys)
-	running := c.running(parent)
+	running := inspect.Statuses(c.ask(parent))
 	// Multicast failures do not matter to hosts that find each other by address.
 	if list, _, _ := c.services(running); len(list) > 0 && !needMulticast(list) {
 		r = r.WithoutMulticast()
@@ -185,13 +184,13 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 	return cmp.Or(err, console.Exit(r.ExitCode))
 }
 
-// running returns the status of each local service that answers.
-func (c *Cmd) running(ctx context.Context) []cache.Status {
+// ask requests the status of each local service.
+func (c *Cmd) ask(ctx context.Context) []inspect.Answer {
 	cs, err := c.Services("")
 	if err != nil {
 		return nil // it is not a fault if no service is running
 	}
-	return inspect.Statuses(inspect.Ask(ctx, cs))
+	return inspect.Ask(ctx, cs)
 }
 
 // fileFinding converts a finding about a ccf file to a doctor finding, and attaches a command that

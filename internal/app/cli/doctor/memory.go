@@ -20,17 +20,14 @@ func memory(running []cache.Status, ram int64) doctor.Check {
 		for i := range running {
 			m := &running[i].Memory
 			limits += m.Limit
-			found := findingsOf("memory", running[i])
+			found := doctor.Finding{Saw: running[i].Service + ": " + health.MemoryUse(m)}
 			if ram > 0 && m.Limit > ram {
-				found = append(found, doctor.Finding{Severity: doctor.Warning,
+				found = doctor.Finding{Severity: doctor.Warning,
 					Saw: fmt.Sprintf("%s: maxmemory is %s, but the machine has only %s", running[i].Service, console.Bytes(m.Limit), console.Bytes(ram)),
 					Why: "the machine runs out of memory before Lateral evicts keys or refuses writes, and the kernel then kills the process",
-					Do:  "lower LATERAL_MAXMEMORY or --maxmemory, or remove it to use half of the RAM, and restart the service"})
+					Do:  "lower LATERAL_MAXMEMORY or --maxmemory, or remove it to use half of the RAM, and restart the service"}
 			}
-			if len(found) == 0 {
-				found = []doctor.Finding{{Saw: running[i].Service + ": " + health.MemoryUse(m)}}
-			}
-			out = append(out, found...)
+			out = append(out, found)
 		}
 		if ram > 0 && limits > ram && len(running) > 1 {
 			// This is only a note. Several services with the default limit are common, and most

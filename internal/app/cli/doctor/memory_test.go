@@ -14,17 +14,9 @@ import (
 
 func TestMemoryCheck(t *testing.T) {
 	roomy := cache.MemoryStatus{Limit: 1 << 30, Policy: "volatile-lru", Data: 1 << 20, Regions: []cache.RegionMemory{{Region: "Jobs", Data: 1 << 20}}}
-	full, refusing := roomy, roomy
-	full.Full, refusing.Refusing = true, true
-	found := memory([]cache.Status{{Memory: roomy}, {Memory: full}, {Memory: refusing}}, 2<<30).Run(t.Context())
-	if len(found) != 4 {
-		t.Fatalf("findings = %+v, want 4", found)
-	}
-	if found[0].Severity != doctor.Ok || found[1].Severity != doctor.Warning || found[2].Severity != doctor.Failure {
-		t.Errorf("findings = %+v, want ok, warning and failure", found)
-	}
-	if !strings.Contains(found[1].Why, "Jobs 1.0 MiB") || !strings.Contains(found[3].Saw, "add up to 3.0 GiB") {
-		t.Errorf("findings = %+v, want the largest region and the sum of the limits", found)
+	found := memory([]cache.Status{{Memory: roomy}, {Memory: roomy}}, 1<<30).Run(t.Context())
+	if len(found) != 3 || !strings.Contains(found[0].Saw, "data takes 1.0 MiB") || !strings.Contains(found[2].Saw, "add up to 2.0 GiB") {
+		t.Errorf("findings = %+v, want the use of each service, and the sum of the limits", found)
 	}
 }
 

@@ -30,11 +30,11 @@ func persistence(running []cache.Status, services ...preflight.Service) doctor.C
 		}
 		for i := range running {
 			st := &running[i]
-			found := findingsOf("persistence", *st)
-			if st.Persistence != nil {
-				found = append(found, directoryFindings(st.Service, st.Persistence)...)
+			if st.Persistence == nil {
+				continue
 			}
-			if st.Persistence != nil && len(found) == 0 {
+			found := directoryFindings(st.Service, st.Persistence)
+			if len(found) == 0 {
 				found = []doctor.Finding{{Saw: st.Service + ": " + inspect.PersistenceText(st.Persistence, st.Now)}}
 			}
 			out = append(out, found...)

@@ -5,38 +5,23 @@ package doctor
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
-	"strings"
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
-	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 )
 
-// regionSettingsMatch returns the check that linked members have the same settings for their shared
-// regions, and that those regions accept writes.
-func regionSettingsMatch(running []cache.Status, services []ccf.Service) doctor.Check {
-	return doctor.Check{Name: "regions", Run: func(context.Context) []doctor.Finding {
-		out := modeMismatches(running, services)
-		for _, p := range problems("regions", running...) {
-			i := slices.IndexFunc(out, func(f doctor.Finding) bool { return slices.Contains(f.About, p.Region) })
-			// If a problem is about a region's mode, and modeMismatches has already reported that
-			// region, add it to that finding.
-			if p.Key == health.ModeKey && i >= 0 && !p.Elsewhere {
-				out[i].Details = append(out[i].Details, p.Text)
-			} else {
-				out = append(out, doctor.FindingOf(p))
-			}
-		}
+// regionSettingsMatch returns the check that counts the regions shared with linked members, and lists
+// the harmless differences in their settings. The verdict has the harmful differences.
+func regionSettingsMatch(running []cache.Status) doctor.Check {
+	return doctor.Check{Name: "regions", Run: func(context.Context) (out []doctor.Finding) {
 		shared, remarks := sharedRegions(running)
 		noun := "shared " + health.NounsOf(running...).Region()
 		switch {
-		case len(out) > 0 || shared == 0:
+		case shared == 0:
 		case len(remarks) > 0:
 			out = append(out, doctor.Finding{Saw: fmt.Sprintf("%d %ss differ in nothing that changes answers", shared, noun), Details: remarks})
 		default:
@@ -65,50 +50,33 @@ func sharedRegions(running []cache.Status) (n int, remarks []string) {
 	return len(shared), health.Remarks(running...)
 }
 
-// modeMismatches returns a finding for each region whose mode differs between the two sides of a
-// link, such as replicated and invalidated. These get findings of their own, because a command may
-// fix them.
-func modeMismatches(running []cache.Status, services []ccf.Service) (out []doctor.Finding) {
-	for _, st := range running {
-		for _, e := range st.Endpoints {
-			for _, r := range st.Regions {
-				theirs := map[string][]string{} // mode → members
-				for _, l := range e.Links {
-					mode := l.Differ[r.Region]
-					bothReplicated := coherence.Mode(mode).Replicated() && coherence.Mode(r.Mode).Replicated()
-					if mode != "" && !bothReplicated {
-						theirs[mode] = append(theirs[mode], textfmt.Host(l.To.Host+"/"+l.To.Service))
-					}
-				}
-				for _, mode := range slices.Sorted(maps.Keys(theirs)) {
-					out = append(out, modeMismatchFinding(st.Service, r.Region, r.Mode, mode, theirs[mode], services))
-				}
-			}
-		}
-	}
-	return out
-}
-
-// modeMismatchFinding returns the finding for a region that has localMode here and peerMode on the
-// listed peers. The suggested command adopts the peers' setting, even though the peers may be the
-// side that is wrong.
-func modeMismatchFinding(service, region, localMode, peerMode string, who []string, services []ccf.Service) doctor.Finding {
-	f := doctor.Finding{Severity: doctor.Warning, About: []string{region},
-		Saw: fmt.Sprintf("%s is %s in %s, and %s in %s", textfmt.Region(region), localMode, service, peerMode, strings.Join(who, ", ")),
-		Why: "the hosts treat the region differently, so they can serve wrong values",
-		Do:  "give it the same settings in all files (Mode, or IsLateral, IssueRemoveOnPut and the auxiliary), and restart the services whose files changed"}
+// adoptModeCommands returns the commands that make a region replicated in this host's files if it is
+// replicated on the peers, or the reverse. The peers may be the side that is wrong.
+func adoptModeCommands(region string, running []cache.Status, services []ccf.Service) (commands []string) {
 	for _, v := range services {
+		mode := peersMode(region, v.Name, running)
 		for _, r := range v.Config.Regions {
-			if v.Name != service || r.Name != region {
+			if mode == "" || r.Name != region || r.Attr.Lateral == mode.Replicated() {
 				continue
 			}
-			if r.Attr.Lateral != (coherence.Mode(peerMode).Replicated()) {
-				if c := setBelow("jcs.region."+r.Name, r.Where, "elementattributes.IsLateral", fmt.Sprint(coherence.Mode(peerMode).Replicated())); c != "" {
-					f.Run = []string{c}
-					f.Do = "the command adopts the peers' setting; check that it is the right one: " + f.Do
+			if c := setBelow("jcs.region."+region, r.Where, "elementattributes.IsLateral", fmt.Sprint(mode.Replicated())); c != "" {
+				commands = append(commands, c)
+			}
+		}
+	}
+	return commands
+}
+
+// peersMode returns the mode of a region on a peer that disagrees with the service, or "".
+func peersMode(region, service string, running []cache.Status) coherence.Mode {
+	for _, st := range running {
+		for _, e := range st.Endpoints {
+			for _, l := range e.Links {
+				if mode := l.Differ[region]; mode != "" && st.Service == service {
+					return coherence.Mode(mode)
 				}
 			}
 		}
 	}
-	return f
+	return ""
 }

@@ -5,6 +5,7 @@ package doctor
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
 
 	"lateral/internal/app/cli/preflight"
@@ -28,26 +29,15 @@ func noService(why error, checked []preflight.Service) doctor.Check {
 	}}
 }
 
-// links returns the check that the mesh is complete. It runs last, so that causes such as an
-// unreachable peer or a wrong clock are reported first.
+// links returns the check that counts the links. It comes last, so that causes such as an
+// unreachable peer or a wrong clock hide the missing links in the verdict.
 func links(running []cache.Status) doctor.Check {
-	return doctor.Check{Name: "links", DependsOn: []string{"interfaces", "multicast-route", "multicast-loop", "rp-filter", "packet-filter", "security", "clock", "peers"},
-		Run: func(context.Context) []doctor.Finding {
-			if found := findingsOf("links", running...); len(found) > 0 {
-				return found
-			}
-			return []doctor.Finding{{Saw: health.LinksUp(health.Of(running...).Links())}}
-		}}
-}
-
-// aloneWithoutDiscovery returns the check for services that use no multicast and know no other host.
-func aloneWithoutDiscovery(running []cache.Status) doctor.Check {
-	return doctor.Check{Name: "neighbours", Run: func(context.Context) []doctor.Finding {
-		alone := health.Of(running...).Select(func(c *health.Condition) bool { return c.Code == health.NoOtherHost })
-		if len(alone) == 0 {
-			return nil
+	causes := []string{"interfaces", "multicast-route", "multicast-loop", "rp-filter", "packet-filter", "security", checkClock, "jcs-nodes", "neighbours", "peers"}
+	return doctor.Check{Name: health.CheckLinks, DependsOn: causes, Run: func(context.Context) []doctor.Finding {
+		m := health.Of(running...).Links()
+		if len(m.Missing) > 0 {
+			return nil // the verdict lists the missing links, or their cause
 		}
-		return []doctor.Finding{{Code: health.NoOtherHost, Severity: doctor.Warning, Saw: alone[0].Text + ", and discovery is off", Why: alone[0].Why,
-			Do: "comment out TcpServers and set UdpDiscoveryEnabled=true, or list another host in TcpServers"}}
+		return []doctor.Finding{{Saw: fmt.Sprintf("%d of %d links are up", m.Present, m.Expected)}}
 	}}
 }

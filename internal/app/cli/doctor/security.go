@@ -21,8 +21,7 @@ import (
 	"lateral/internal/ops/doctor"
 )
 
-// security returns the check of the services' secrets and certificates. It also reports the peers
-// that the services have refused.
+// security returns the check of the services' secrets and certificates.
 func security(running []cache.Status, list []preflight.Service) doctor.Check {
 	services := preflight.Configs(list)
 	return doctor.Check{Name: "security", Run: func(context.Context) (out []doctor.Finding) {
@@ -52,7 +51,6 @@ func security(running []cache.Status, list []preflight.Service) doctor.Check {
 				}
 			}
 		}
-		out = append(out, findingsOf("security", running...)...)
 		if len(out) == 0 && proven > 0 {
 			out = append(out, doctor.Finding{Saw: "peers are authenticated on " + console.Count(proven, "port") + "; none was refused"})
 		}

@@ -12,7 +12,6 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
-	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
@@ -25,7 +24,7 @@ func (c *Cmd) sqlWitness(running []cache.Status) doctor.Check {
 	return doctor.Check{Name: health.CheckSQLWitness, Run: func(ctx context.Context) (out []doctor.Finding) {
 		for _, st := range running {
 			if st.Order != nil && st.Order.SQLWitness != nil {
-				out = append(out, sqlWitnessFindings(st, c.logInAgain(ctx, st.Service))...)
+				out = append(out, sqlWitnessFindings(&st, c.logInAgain(ctx, st.Service))...)
 			}
 		}
 		return out
@@ -53,36 +52,19 @@ func (c *Cmd) logInAgain(ctx context.Context, service string) (login cache.SQLWi
 }
 
 // sqlWitnessFindings describes the SQL witness of a service, given the result of a fresh login.
-func sqlWitnessFindings(st cache.Status, login cache.SQLWitnessHost) (out []doctor.Finding) {
-	// Other checks read the status at the same time, so change a copy.
-	st.Order = new(*st.Order)
-	w := new(*st.Order.SQLWitness)
-	st.Order.SQLWitness, w.Hosts = w, slices.Clone(w.Hosts)
-	for i := range w.Hosts {
-		switch h := &w.Hosts[i]; {
-		case h.Self && login.State == cache.SQLWitnessFailing:
-			h.State, h.Problem, h.Refused = login.State, login.Problem, login.Refused
-		case h.Self && login.Problem != "" && h.Problem == "":
-			h.State, h.Problem = cache.SQLWitnessFailing, login.Problem
-		case !h.Self && h.State == cache.SQLWitnessFailing:
-			name := textfmt.Host(h.Name)
-			severity := doctor.Warning
-			if h.Refused || w.FailingFor >= health.SQLWitnessGrace {
-				severity = doctor.Failure
-			}
-			out = append(out, doctor.Finding{Severity: severity, Saw: console.Printable(name + " cannot use the SQL witness: " + h.Problem),
-				Why: "that host cannot continue if this host stops responding", Do: "run lateral doctor on " + name})
+func sqlWitnessFindings(st *cache.Status, login cache.SQLWitnessHost) []doctor.Finding {
+	w := st.Order.SQLWitness
+	failing := func(h cache.SQLWitnessHost) bool { return h.State == cache.SQLWitnessFailing }
+	failingHere := func(h cache.SQLWitnessHost) bool { return h.Self && failing(h) }
+	switch {
+	case login.Problem != "" && !slices.ContainsFunc(w.Hosts, failingHere):
+		p := health.Lookup(health.SQLWitnessUnavailable).Describe(health.Problem{Host: st.Host, Service: st.Service, Value: login.Problem})
+		if !login.Refused { // the error may pass
+			p.Level = health.Warning
 		}
-	}
-	for _, p := range problems(health.CheckSQLWitness, st) {
-		f := doctor.FindingOf(p)
-		if p.Lasted < p.Condition().Grace {
-			f.Severity = doctor.Warning
-		}
-		out = append(out, f)
-	}
-	if len(out) > 0 {
-		return out
+		return []doctor.Finding{doctor.FindingOf(p)}
+	case slices.ContainsFunc(w.Hosts, failing):
+		return nil // the verdict has the error
 	}
 	f := doctor.Finding{Saw: console.Printable(health.WitnessText(st.Order))}
 	switch {

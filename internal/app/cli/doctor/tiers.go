@@ -11,18 +11,15 @@ import (
 
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
-	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/engine/tieradmin"
 	"lateral/internal/ops/doctor"
 )
 
-// diskTier returns the check of the disk tiers. It tests their directories, and reports the faults
-// of running tiers.
-func diskTier(running []cache.Status, services []preflight.Service) doctor.Check {
+// diskTier returns the check of the disk tiers. It tests their directories.
+func diskTier(services []preflight.Service) doctor.Check {
 	return doctor.Check{Name: "disk-tier", Run: func(context.Context) (out []doctor.Finding) {
-		out = findingsOf("disk-tier", running...)
 		for _, v := range services {
 			if found := startFindings(v.Disks); len(found) > 0 {
 				out = append(out, found...)
@@ -81,10 +78,9 @@ func nearestExistingDir(dir string) string {
 }
 
 // remoteTier returns the check of the remote tiers. It tests that each server is reachable, accepts
-// the password and sends invalidations, and reports the faults of running tiers.
-func remoteTier(running []cache.Status, services []ccf.Service) doctor.Check {
+// the password and sends invalidations.
+func remoteTier(services []ccf.Service) doctor.Check {
 	return doctor.Check{Name: "remote-tier", Run: func(ctx context.Context) (out []doctor.Finding) {
-		out = findingsOf("remote-tier", running...)
 		for _, v := range services {
 			for _, a := range v.Config.Auxiliaries {
 				if a.Remote != nil && len(a.Remote.Servers) > 0 {

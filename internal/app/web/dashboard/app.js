@@ -97,7 +97,7 @@ function disconnect() {
 /** @param {View} v */
 function draw(v) {
   put($('#who'), named(v.host + '/' + v.service) + (v.version ? ', ' + v.version : ''))
-  banners(v.warnings)
+  banners(v)
   if (status || !views.includes('overview')) mesh.note(v, status) // without the status, the states would seem to change
   regions.learn(v.regions)
   keys.learn(v.regions)
@@ -154,27 +154,34 @@ function verdict(state, word, text) {
 
 const kinds = { fault: 'Fault', memory: 'Memory', secret: 'No cluster secret', loopback: 'No cluster secret', note: 'Note', remark: 'Note' }
 
-/** The warnings that were announced. @type {Set<string> | undefined} */
+/** @typedef {{kind: keyof typeof kinds, text: string}} Banner */
+
+/** @param {Problem} p @returns {Banner} */
+function bannerOf(p) {
+  if (p.code.startsWith('memory-')) return { kind: 'memory', text: `${p.text}; ${p.why}` }
+  return { kind: p.code === 'open' ? 'secret' : /** @type {const} */ (['remark', 'note', 'fault'])[p.level], text: p.text }
+}
+
+/** The banners that were announced. @type {Set<string> | undefined} */
 let known
 
-/** @param {Warning[]} warnings */
-function banners(warnings) {
-  // One line for all endpoints that only this machine reaches.
-  const local = warnings.filter(w => w.kind === 'loopback')
-  const shown = warnings.filter(w => w.kind !== 'loopback')
-  if (local.length) shown.push({ kind: 'loopback', text: 'any process on this machine can join; other hosts cannot connect' })
-  /** @param {Warning} w */
-  const key = w => w.id ?? w.kind + w.text
-  fill($('#banners'), shown, key, w => el('p', { class: 'banner ' + w.kind }, el('strong', {}, kinds[w.kind] + ': '), el('span')),
+/** @param {View} v */
+function banners(v) {
+  const shown = [...v.problems ?? []].sort((a, b) => b.level - a.level).map(bannerOf)
+  for (const text of v.notes ?? []) shown.push({ kind: 'note', text })
+  if (v.loopback) shown.push({ kind: 'loopback', text: 'any process on this machine can join; other hosts cannot connect' })
+  /** @param {Banner['kind'][]} list */
+  const has = (...list) => shown.some(w => list.includes(w.kind))
+  fill($('#banners'), shown.map((w, i) => ({ ...w, i })), w => w.kind + w.i, w => el('p', { class: 'banner ' + w.kind }, el('strong', {}, kinds[w.kind] + ': '), el('span')),
     (p, w) => put($('span', p), line(w.text)))
   $('#notes').hidden = shown.length === 0
-  mark($('#notes'), 'class', shown.some(w => w.kind === 'fault') ? 'fault' : shown.every(w => w.kind === 'loopback' || w.kind === 'remark') ? 'quiet' : '')
-  put($('#notes summary'), (shown.some(w => w.kind === 'fault') ? 'Fault · ' : '') +
-    (shown.some(w => w.kind === 'memory') ? 'Memory is full · ' : '') +
-    (shown.some(w => w.kind === 'secret' || w.kind === 'loopback') ? 'No cluster secret · ' : '') + shown.length + (shown.length === 1 ? ' note' : ' notes'))
-  const now = new Set(shown.map(w => key(w).replace(/\d+/g, '')))
-  const fresh = shown.filter(w => known && !known.has(key(w).replace(/\d+/g, '')))
-  known = now
+  mark($('#notes'), 'class', has('fault') ? 'fault' : has('memory', 'secret', 'note') ? '' : 'quiet')
+  put($('#notes summary'), (has('fault') ? 'Fault · ' : '') + (has('memory') ? 'Memory is full · ' : '') +
+    (has('secret', 'loopback') ? 'No cluster secret · ' : '') + shown.length + (shown.length === 1 ? ' note' : ' notes'))
+  /** A banner is not new if only its figures have changed. @param {Banner} w */
+  const key = w => w.kind + w.text.replace(/\d+/g, '')
+  const fresh = shown.filter(w => known && !known.has(key(w)))
+  known = new Set(shown.map(key))
   if (fresh.length) announce(fresh.map(w => kinds[w.kind] + ': ' + line(w.text)).join('; '))
 }
 

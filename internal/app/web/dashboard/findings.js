@@ -8,9 +8,9 @@ export const signs = ['✓', '!', '✗']
 const levels = ['Event', 'Warning', 'Failure']
 const maxMembers = 6 // members of a finding
 
-/** Lists findings or events; each opens to its cause and remedy. @param {HTMLElement} list @param {Finding[]} findings @param {boolean} present */
-export function showFindings(list, findings, present) {
-  fill(list, findings, f => [f.kind, f.subject, present || f.since, f.at_us].join('|'),
+/** Lists events; each opens to its cause and remedy. @param {HTMLElement} list @param {Finding[]} findings */
+export function showFindings(list, findings) {
+  fill(list, findings, f => [f.kind, f.subject, f.since, f.at_us].join('|'),
     f => el('details', { 'data-topic': f.topic }, el('summary', {}, el('time'), el('span', { class: 'level' }), el('bdi'), el('small')), el('dl'), el('a', {}, 'Show the plots for this time')),
     (box, f) => {
       const lasted = f.until - f.since

@@ -66,6 +66,6 @@ function show(t) {
   plots.show(t)
   showNotes($('#history-notes'), t.notes)
   put($('#events-h'), 'Events' + (t.events.length > maxEvents ? ` (the latest ${maxEvents} of ${t.events.length})` : ''))
-  showFindings($('#events'), t.events.slice(-maxEvents).reverse(), false)
+  showFindings($('#events'), t.events.slice(-maxEvents).reverse())
   return timelinePause(t)
 }

@@ -112,7 +112,7 @@ function cell(td, c) {
   put(td.children[1], ' ' + word + ' ')
   put(td.children[2], c.state === 'missing' ? 'missing' : c.state === 'up' ? lag(c) : '')
   mark(td.children[2], 'aria-hidden', String(c.state === 'missing'))
-  put(td.children[3], c.protocol ? ' ' + c.protocol : '')
+  put(td.children[3], c.protocol && !redis ? ' ' + c.protocol : '')
 }
 
 /** A bound that comes from heartbeats is up to three of them on a healthy link, and says nothing then. */
@@ -141,7 +141,7 @@ function hosts(v, status) {
     labelCells(tr)
     const [role, roleClass] = roleWord(roleOf(n))
     const [state, stateClass] = stateWord(stateOf(n))
-    const why = n.error ?? n.unready?.join('; ') ?? (n.stale && n.heard ? 'last seen ' + millis(Date.parse(v.now) - Date.parse(n.heard)) + ' ago' : '')
+    const why = n.error ?? n.unready?.join('; ') ?? (state === 'unreachable' && n.heard ? 'last seen ' + millis(Date.parse(v.now) - Date.parse(n.heard)) + ' ago' : '')
     const process = [n.pid && 'pid ' + n.pid, n.started && 'up ' + millis(Date.parse(v.now) - Date.parse(n.started)), n.version].filter(Boolean).join(', ')
     const endpoints = n.endpoints.map(e => redis ? e.replace(/^\S+ /, '') : e)
     const texts = [[labelOf(n), ''], [role + (n.listed?.ephemeral ? ', ephemeral' : ''), roleClass], [state + (why ? `: ${why}` : ''), stateClass],

@@ -10,7 +10,6 @@ import * as status from './status.js'
 import { named, nouns } from './words.js'
 
 const hour = 3600
-const maxFindings = 12 // of a topic
 const maxEvents = 8
 
 let span = hour // shorter while there is less history
@@ -37,7 +36,7 @@ export function allow(hello) { $('#doctor').hidden = !hello.writes || !hello.dia
 export function init() {
   for (const tile of $('#tiles').children) {
     tile.append(el('p', { class: 'headline' }), el('p', { class: 'detail' }),
-      el('button', { type: 'button', class: 'why', hidden: true, 'aria-label': 'Why? ' + tile.textContent, onclick: () => why(tile.id.replace('tile-', '')) }, 'Why?'))
+      el('button', { type: 'button', class: 'why', hidden: true, 'aria-label': 'Why? ' + tile.textContent, onclick: () => why(tile) }, 'Why?'))
   }
   $('#why-form').onsubmit = e => {
     e.preventDefault()
@@ -51,9 +50,9 @@ export function init() {
   }
 }
 
-/** Opens the worst finding of a topic. Without one, the cause is in the mesh. @param {string} topic */
-function why(topic) {
-  const box = document.querySelector(`#findings [data-topic=${topic}]`) ?? document.querySelector('#findings [data-topic=mesh]')
+/** Opens the problem that a tile shows. Without one, the cause is a missing link. @param {Element} tile */
+function why(tile) {
+  const box = [...$('#problems').children].find(card => card.getAttribute('data-code') === tile.getAttribute('data-code'))
   if (!box) {
     location.hash = '#mesh'
     return
@@ -76,11 +75,12 @@ export function unknown(reason) {
 
 /** @param {Health} h */
 export function showHealth(h) {
-  status.show(h.status)
+  status.show(h.status, h.tiles)
   const tiles = h.tiles
   for (const t of tiles) {
     const box = $('#tile-' + t.topic)
     mark(box, 'class', 'tile level' + t.level)
+    mark(box, 'data-code', t.code ?? '')
     put($('.headline', box), signs[t.level] + ' ' + t.headline)
     put($('.detail', box), line(t.detail))
     $('.why', box).hidden = t.level === 0
@@ -88,10 +88,6 @@ export function showHealth(h) {
   const now = tiles.map(t => `${$('#tile-' + t.topic + ' h3').textContent}: ${t.headline}`).join('. ')
   if (headlines && now !== headlines) announce(now)
   headlines = now
-  const listed = tiles.flatMap(t => h.findings.filter(f => f.topic === t.topic).slice(0, maxFindings))
-  $('#now').hidden = listed.length === 0
-  put($('#now h3'), 'Current findings' + (listed.length < h.findings.length ? ` (${listed.length} of ${h.findings.length})` : ''))
-  showFindings($('#findings'), listed, true)
   showNotes($('#overview-notes'), h.notes)
 }
 
@@ -102,6 +98,6 @@ function showTimeline(t) {
   if (span < before) return 0
   plots.show({ ...t, charts: t.charts.filter(c => !document.getElementById('tile-' + c.id)) }) // the plots of problems are only in History
   status.showLatency(t.latency)
-  showFindings($('#recent'), t.events.slice(-maxEvents).reverse(), false)
+  showFindings($('#recent'), t.events.slice(-maxEvents).reverse())
   return timelinePause(t)
 }

@@ -37,11 +37,11 @@ export const isQuiet = h => Boolean(h && isLight(h) && works(h) && h.light?.leas
 /** @param {number} used @param {number} limit */
 export const share = (used, limit) => bytes(used) + (limit ? ` of ${bytes(limit)}, ${Math.round(100 * used / limit)} %` : ', no limit')
 
-/** Without news there is no status: an old one could still be green. @param {Status | undefined} s */
-export function show(s) {
+/** Without news there is no status: an old one could still be green. @param {Status | undefined} s @param {Tile[]} tiles */
+export function show(s, tiles = []) {
   $('#status').hidden = !s
   if (!s) return
-  showProblems(s)
+  showProblems(s, tiles)
   showFigures(s)
   showHosts(s.hosts, s.sql_witness)
   showDatabases(s.databases, s.hosts.some(h => h.self && (isLight(h) || h.role === 'witness')))
@@ -49,17 +49,20 @@ export function show(s) {
   put($('#backup span'), s.backup ? `${millis(Math.max(Date.parse(s.now) - Date.parse(s.backup.at), 0))} ago on ${line(s.backup.host)}` : 'none known')
 }
 
-/** @param {Status} s */
-function showProblems(s) {
+/** Lists the worst problems, and those that the tiles show. @param {Status} s @param {Tile[]} tiles */
+function showProblems(s, tiles) {
   const all = [...s.problems, ...s.warnings]
-  fill($('#problems'), all.slice(0, maxProblems), p => [p.code, p.host, p.subject, p.key, s.problems.includes(p)].join('|'),
+  const onTiles = tiles.map(t => all.find(p => p.code === t.code))
+  const listed = all.filter((p, i) => i < maxProblems || onTiles.includes(p))
+  fill($('#problems'), listed, p => [p.code, p.host, p.subject, p.key, s.problems.includes(p)].join('|'),
     p => el('details', s.problems.includes(p) ? { class: 'card bad', open: true } : { class: 'card warn' }, el('summary'), el('dl')),
     (card, p) => {
+      mark(card, 'data-code', p.code)
       put($('summary', card), line(p.text))
       const rows = Object.entries({ Cause: p.details?.join('; '), 'Why it matters': p.why, 'What to do': p.remedy }).filter(([, text]) => text)
       fill($('dl', card), rows, row => row.join(), ([name, text = '']) => el('div', {}, el('dt', {}, name), el('dd', {}, ...text.split('\n').map(step))))
     })
-  put($('#problems-more'), all.length > maxProblems ? `lateral status lists ${all.length - maxProblems} more.` : '')
+  put($('#problems-more'), all.length > listed.length ? `lateral status lists ${all.length - listed.length} more.` : '')
 }
 
 /** An indented line is a command. @param {string} text */

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package inspect
+package health
 
 import (
 	"cmp"
@@ -8,9 +8,6 @@ import (
 
 	"lateral/internal/base/cache"
 )
-
-// StandaloneText describes a standalone node, which is not expected to have peers.
-const StandaloneText = "standalone, with no port for peers. To add a host: lateral invite"
 
 // Standalone reports whether a node has endpoints, and none of them accepts peers.
 func Standalone(st *cache.Status) bool {

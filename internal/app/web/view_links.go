@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package service
+package web
 
 import (
-	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
-	"lateral/internal/ops/inspect"
 )
 
 // linkReports holds what each end reports about a link, indexed by the IDs of the sender and the
@@ -31,39 +29,39 @@ func newLinkReports(nodes []cache.Status) linkReports {
 }
 
 // grid returns the matrix of links between the members of a discovery group.
-func (d linkReports) grid(g inspect.Group) web.Grid {
-	out := web.Grid{Cluster: g.Cluster, Group: g.Group, Expected: g.Expected, Present: g.Present, Members: []web.GridMember{}}
+func (d linkReports) grid(g health.Group) Grid {
+	out := Grid{Cluster: g.Cluster, Group: g.Group, Expected: g.Expected, Present: g.Present, Members: []GridMember{}}
 	for i, m := range g.Members {
-		row := make([]web.Cell, len(g.Members))
-		gm := web.GridMember{Name: health.PartyName(health.MemberParty(m)), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: d.answered[m.ID] && m.ID != ""}
+		row := make([]Cell, len(g.Members))
+		gm := GridMember{Name: health.PartyName(health.MemberParty(m)), Addr: m.Addr, PID: m.PID, Stale: m.Stale, Asked: d.answered[m.ID] && m.ID != ""}
 		for j, o := range g.Members {
 			row[j] = d.cell(g, m, o, i == j)
 			switch row[j].State {
-			case web.CellUp:
+			case CellUp:
 				gm.Up++
 				gm.Want++
-			case web.CellMissing:
+			case CellMissing:
 				gm.Want++
 			}
 		}
 		out.Members = append(out.Members, gm)
-		if len(g.Members) <= web.MaxGrid {
+		if len(g.Members) <= MaxGrid {
 			out.Rows = append(out.Rows, row)
 		}
 	}
 	return out
 }
 
-func (d linkReports) cell(g inspect.Group, from, to cache.Member, self bool) web.Cell {
+func (d linkReports) cell(g health.Group, from, to cache.Member, self bool) Cell {
 	switch {
 	case self:
-		return web.Cell{State: web.CellSelf}
-	case g.Missing[[2]string{inspect.MemberKey(from), inspect.MemberKey(to)}]:
-		return web.Cell{State: web.CellMissing}
-	case !from.Receive && !to.Receive && from.ID != "" && to.ID != "":
-		return web.Cell{State: web.CellNone}
+		return Cell{State: CellSelf}
+	case g.Lacks(from, to):
+		return Cell{State: CellMissing}
+	case health.NeedNoLink(from, to):
+		return Cell{State: CellNone}
 	}
-	c := web.Cell{State: web.CellUp, Protocol: "mesh"}
+	c := Cell{State: CellUp, Protocol: "mesh"}
 	way := [2]string{from.ID, to.ID}
 	if l, ok := d.sent[way]; ok {
 		c.Protocol, c.Lag, c.Changes = l.Protocol, &l.Lag.Millis, l.Lag.Changes

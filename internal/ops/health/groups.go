@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package inspect
+package health
 
 import (
 	"cmp"
@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/ops/health"
 )
 
 // A Group describes one discovery group of a cluster: its members, and how many of the expected
@@ -19,15 +18,15 @@ type Group struct {
 	Expected int                `json:"expected"`
 	Present  int                `json:"present"`
 	Members  []cache.Member     `json:"members"`
-	Missing  map[[2]string]bool `json:"-"` // the missing links, keyed by the partyKey of both ends in either order
+	missing  map[[2]string]bool // the missing links, keyed by the partyKey of both ends in either order
 
 	Standalone bool `json:"-"`                    // the group is a single endpoint that accepts no peers
 	JavaNodes  int  `json:"java_nodes,omitempty"` // connected Java processes, which are not Members
 }
 
-// groupReports partitions the nodes' endpoints into groups, and counts the links of each group
-// separately.
-func groupReports(nodes []cache.Status) []Group {
+// Groups partitions the nodes' endpoints into groups, and counts the links of each group separately.
+func (c *Cluster) Groups() []Group {
+	nodes := c.Nodes
 	// A name identifies a group. Endpoints with the same cluster and discovery group do not always
 	// form one mesh, so the field part tells them apart: it is different for each listen-only
 	// endpoint, and for each connected set of statically listed peers.
@@ -54,7 +53,7 @@ func groupReports(nodes []cache.Status) []Group {
 	for _, g := range names {
 		// Reduce each node's status to the endpoints of this group, and count the links among them.
 		var part []cache.Status
-		mg := Group{Cluster: g.cluster, Group: g.group, Members: []cache.Member{}, Missing: map[[2]string]bool{}}
+		mg := Group{Cluster: g.cluster, Group: g.group, Members: []cache.Member{}, missing: map[[2]string]bool{}}
 		for _, n := range nodes {
 			n.Endpoints = slices.DeleteFunc(slices.Clone(n.Endpoints), func(e cache.EndpointStatus) bool {
 				return of(&e) != g
@@ -65,11 +64,11 @@ func groupReports(nodes []cache.Status) []Group {
 				mg.Standalone = e.Standalone
 			}
 		}
-		v := health.Of(part...).Links()
+		v := Of(part...).Links()
 		mg.Expected, mg.Present, mg.JavaNodes = v.Expected, v.Present, v.JavaNodes
 		for _, m := range v.Missing {
 			a, b := partyKey(m.From), partyKey(m.To)
-			mg.Missing[[2]string{a, b}], mg.Missing[[2]string{b, a}] = true, true
+			mg.missing[[2]string{a, b}], mg.missing[[2]string{b, a}] = true, true
 		}
 		out = append(out, mg)
 	}
@@ -97,6 +96,10 @@ func partyKey(p cache.Party) string {
 	return fmt.Sprintf("%s|%s|%s|%d|%s", p.Host, p.Service, p.Endpoint, p.PID, p.Addr)
 }
 
-// MemberKey returns a string that identifies a member's endpoint. It equals the partyKey of the
-// same endpoint in a link.
-func MemberKey(m cache.Member) string { return partyKey(health.MemberParty(m)) }
+// Lacks reports whether the link between two members is missing.
+func (g *Group) Lacks(a, b cache.Member) bool {
+	return g.missing[[2]string{partyKey(MemberParty(a)), partyKey(MemberParty(b))}]
+}
+
+// NeedNoLink reports whether two members are both known to accept no connections.
+func NeedNoLink(a, b cache.Member) bool { return !a.Receive && !b.Receive && a.ID != "" && b.ID != "" }

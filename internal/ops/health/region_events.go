@@ -1,14 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package inspect
+package health
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
-	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // DiskEvents describes a disk tier's current or last fault, and the rare events that it has counted
@@ -38,9 +37,9 @@ func describeCounters(counters []eventCounter) (parts []string) {
 	return parts
 }
 
-// DiskTrouble describes the faults and error counters of all of a region's disk tiers. It leaves
+// diskTrouble describes the faults and error counters of all of a region's disk tiers. It leaves
 // out the count of restored elements, which is not a problem.
-func DiskTrouble(r *cache.RegionStatus) (parts []string) {
+func diskTrouble(r *cache.RegionStatus) (parts []string) {
 	for _, d := range r.Disks {
 		d.Restored = 0
 		for _, p := range DiskEvents(d) {
@@ -48,19 +47,6 @@ func DiskTrouble(r *cache.RegionStatus) (parts []string) {
 		}
 	}
 	return parts
-}
-
-// ServerText returns a short description of a remote tier's servers: "10.0.0.1:6379 +2, cluster".
-func ServerText(d cache.RemoteStatus) string {
-	servers := strings.Split(d.Servers, ",")
-	text := servers[0]
-	if n := len(servers) - 1; n > 0 {
-		text += fmt.Sprintf(" +%d", n)
-	}
-	if d.Mode == "cluster" || d.Mode == "sentinel" {
-		text += ", " + d.Mode
-	}
-	return text
 }
 
 // RemoteEvents describes a remote tier's current fault, and the rare events that it has counted
@@ -79,36 +65,15 @@ func RemoteEvents(d cache.RemoteStatus) (parts []string) {
 		{d.Odd, "invalid replies"}, {gaps, "gaps"}})...)
 }
 
-// RemoteTrouble describes the faults and error counters of all of a region's remote tiers.
-func RemoteTrouble(r *cache.RegionStatus) (parts []string) {
+// RegionTrouble describes the rare events of a region, and the faults and error counters of its tiers.
+func RegionTrouble(r *cache.RegionStatus) []string {
+	parts := append(RegionEvents(r.Stats), diskTrouble(r)...)
 	for _, d := range r.Remotes {
 		for _, p := range RemoteEvents(d) {
 			parts = append(parts, d.Name+": "+p)
 		}
 	}
 	return parts
-}
-
-// remoteTiers returns a one-line note for each remote tier of a node. Remote tiers do not affect
-// whether the mesh is complete.
-func remoteTiers(st cache.Status) (notes []string) {
-	seen := map[string]bool{}
-	for _, r := range st.Regions {
-		for _, d := range r.Remotes {
-			if seen[d.Name] {
-				continue
-			}
-			seen[d.Name] = true
-			what := fmt.Sprintf("all masters are tracked (%s)", strings.Join(d.Tracked, ", "))
-			if !d.Works {
-				what = RemoteEvents(d)[0]
-			} else if d.Refuses != "" {
-				what += ", but it refuses writes: " + d.Refuses
-			}
-			notes = append(notes, fmt.Sprintf("%s/%s: remote tier %s, %s: %s", st.Host, st.Service, d.Name, ServerText(d), what))
-		}
-	}
-	return notes
 }
 
 // RegionEvents describes the rare events that a region has counted since startup, such as
@@ -130,7 +95,7 @@ func RegionEvents(x cache.Stats) (parts []string) {
 		}
 	}
 	if n := x.SyncBytesIn + x.SyncBytesOut; n > 0 {
-		parts = append(parts, console.Bytes(int64(n))+" by syncs")
+		parts = append(parts, textfmt.Bytes(int64(n))+" by syncs")
 	}
 	return parts
 }
@@ -147,5 +112,5 @@ func Remarkable(r *cache.RegionStatus) bool {
 	}
 	x := r.Stats
 	x.Gaps, x.SyncRounds, x.SyncBytesIn, x.SyncBytesOut = 0, 0, 0, 0
-	return len(RegionEvents(x))+len(DiskTrouble(r)) > 0
+	return len(RegionEvents(x))+len(diskTrouble(r)) > 0
 }
