@@ -127,7 +127,7 @@ func TestFaults(t *testing.T) {
 // The cluster's history keeps its totals and events while each node in turn crashes and restarts, even
 // if the next node crashes soon after the restart.
 func TestHistorySurvivesRestarts(t *testing.T) {
-	for _, pause := range []time.Duration{time.Minute} {
+	for _, pause := range []time.Duration{time.Minute, 2 * time.Second} {
 		t.Run(pause.String(), func(t *testing.T) { checkRestarts(t, pause) })
 	}
 }

@@ -23,7 +23,7 @@ const (
 	// findPeersEvery is how often a process that has just started looks for new links.
 	findPeersEvery = 50 * time.Millisecond
 	// maxAskedPeers limits the peers that a new process asks for its earlier events. In a larger
-	// cluster, Monitor.restore finds the peer with the copy a few seconds later.
+	// cluster, Monitor.restore finds the peer with the copy a little later.
 	maxAskedPeers = 8
 	maxCopies     = 4
 )
@@ -52,24 +52,32 @@ func (m *Monitor) backUp(ctx context.Context) {
 	m.withNeighbour(func(p peer) error { return m.copyFrom(ctx, p, p.Peer) })
 }
 
-// exchangeEvents keeps the copy of the neighbour's events up to date, until ctx is done.
+// exchangeCopies restores this node's earlier history, and keeps the copy of the neighbour's history
+// up to date, until ctx is done.
 //
 // A rolling restart stops the next host as soon as this node is ready. That host may hold the only copy
-// of this node's earlier events, and its own events may have had their only copy in this node's previous
+// of this node's earlier history, and its own history may have had its only copy in this node's previous
 // process. A new process therefore fetches both as soon as it has a link.
-func (m *Monitor) exchangeEvents(ctx context.Context) {
-	began, copied, asked := time.Now(), time.Now(), map[cache.NodeID]bool{}
+func (m *Monitor) exchangeCopies(ctx context.Context) {
+	began, asked, restored := time.Now(), map[cache.NodeID]bool{}, false
+	eventsCopied, plotsCopied := began, began
 	for ctx.Err() == nil {
-		isDue := time.Since(copied) >= copyEventsEvery
+		hasNewPeer := false
 		for _, p := range m.peers() {
 			// A light host keeps no events of others, and hundreds of them may have the same peers.
 			if !asked[p.Node] && len(asked) < maxAskedPeers && p.HubOf == 0 && !p.LightPeer && m.copyEventsOf(ctx, p, m.name) != errNoAnswer {
-				asked[p.Node], isDue = true, true
+				asked[p.Node], hasNewPeer = true, true
 			}
 		}
-		if isDue {
-			copied = time.Now()
+		if hasNewPeer || time.Since(eventsCopied) >= copyEventsEvery {
+			eventsCopied = time.Now()
 			m.copyEvents(ctx)
+		}
+		if hasNewPeer || time.Since(plotsCopied) >= backupEvery {
+			// The peer with the copy may link later than the other peers.
+			restored = restored || m.restore(ctx) && time.Since(began) >= backupEvery
+			plotsCopied = time.Now()
+			m.backUp(ctx)
 		}
 		if time.Since(began) < linkingTime {
 			sleep.For(ctx, findPeersEvery)
@@ -84,6 +92,16 @@ func (m *Monitor) copyEvents(ctx context.Context) {
 	m.withNeighbour(func(p peer) error {
 		if p.HubOf != 0 { // This is a light host, and hundreds of those may have the same neighbour.
 			return nil
+		}
+		m.mu.Lock()
+		c := m.copies[p.Peer]
+		lacksPlots := c == nil || c.store.end == 0
+		m.mu.Unlock()
+		// Readers use the newest copy, so a copy with only events would hide the plots on another member.
+		if lacksPlots {
+			if err := m.copyFrom(ctx, p, p.Peer); err != nil {
+				return err
+			}
 		}
 		return m.copyEventsOf(ctx, p, p.Peer)
 	})

@@ -156,9 +156,9 @@ func (m *Monitor) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() { m.pollLiveStatuses(ctx) })
-	all.Go(func() { m.maintain(ctx) })
+	all.Go(func() { sleep.Every(ctx, compareEvery, func() { m.compareReplicas(ctx) }) })
 	all.Go(func() { m.announceActions(ctx) })
-	all.Go(func() { m.exchangeEvents(ctx) })
+	all.Go(func() { m.exchangeCopies(ctx) })
 	if m.eventFile != nil {
 		all.Go(func() { m.keepEvents(ctx, m.eventFile) })
 	}
@@ -174,22 +174,6 @@ func (m *Monitor) Run(ctx context.Context) {
 		// Wake at the next full second, so that all members sample at the same time.
 		next.Reset(time.Second - time.Duration(m.source.Now().Nanosecond()))
 	}
-}
-
-// maintain does the periodic work that has to wait for peers: it restores this node's history,
-// copies a neighbour's, and compares replicas.
-func (m *Monitor) maintain(ctx context.Context) {
-	restored, round := false, 0
-	sleep.Every(ctx, compareEvery, func() {
-		restored = restored || m.restore(ctx)
-		// Skip the copy in the first round, so that a neighbour that has just restarted can restore
-		// its own history first.
-		if round%int(backupEvery/compareEvery) == 1 {
-			m.backUp(ctx)
-		}
-		m.compareReplicas(ctx)
-		round++
-	})
 }
 
 // Mark records an event of this node, such as "reloaded its configuration".
