@@ -14,6 +14,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
+	"lateral/internal/redis/setting"
 )
 
 type completionCmd struct {
@@ -21,8 +22,8 @@ type completionCmd struct {
 }
 
 func (*completionCmd) Help() string {
-	return `The script completes commands, flags, their values, and the names of local
-services and regions. The .deb and .rpm packages install it for all users.
+	return `The script completes commands, flags, their values, and the names of settings,
+hosts, services and databases. The .deb and .rpm packages install it for all users.
 
 Examples:
 
@@ -113,16 +114,16 @@ func (c *completeCmd) Run(ctx context.Context, s *console.Streams) error {
 	if len(words) == 0 {
 		words = []string{""}
 	}
-	t := &partialLine{node: newParser(&commands{}).Model.Node, words: words, localNames: func() ([]string, []string) { return c.localNames(ctx, words) }}
+	t := &partialLine{node: newParser(&commands{}).Model.Node, words: words, localNames: func() map[string][]string { return c.localNames(ctx, words) }}
 	for _, o := range t.candidates() {
 		s.Out.Printf("%s\n", o)
 	}
 	return nil
 }
 
-// localNames returns the names of the services running on this host and of their regions. It
-// honours a --runtime-dir among the words typed so far.
-func (c *completeCmd) localNames(ctx context.Context, words []string) (services, regions []string) {
+// localNames returns the names that the services of this host know, by the kinds "service",
+// "database" and "host". It honours a --runtime-dir among the words typed so far.
+func (c *completeCmd) localNames(ctx context.Context, words []string) map[string][]string {
 	p := c.Locator
 	for i, w := range words {
 		if dir, ok := strings.CutPrefix(w, "--runtime-dir="); ok {
@@ -133,19 +134,27 @@ func (c *completeCmd) localNames(ctx context.Context, words []string) (services,
 	}
 	cs, err := p.Services("")
 	if err != nil {
-		return nil, nil
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
 	defer cancel()
-	for _, h := range inspect.Ask(ctx, cs) {
-		services = append(services, h.Client.Service)
-		nouns := health.NounsOf(h.Status)
-		for _, r := range h.Status.Regions {
-			regions = append(regions, nouns.Name(r.Region))
+	names := map[string][]string{}
+	for _, a := range inspect.Ask(ctx, cs) {
+		names["service"] = append(names["service"], a.Client.Service)
+		nouns := health.NounsOf(a.Status)
+		for _, r := range a.Status.Regions {
+			names["database"] = append(names["database"], nouns.Name(r.Region))
+		}
+		if a.Status.Order != nil {
+			for _, h := range a.Status.Order.Hosts {
+				names["host"] = append(names["host"], nouns.Name(h.Name))
+			}
 		}
 	}
-	slices.Sort(regions)
-	return services, slices.Compact(regions)
+	for kind, list := range names {
+		names[kind] = slices.Compact(slices.Sorted(slices.Values(list)))
+	}
+	return names
 }
 
 // formatCandidate formats a candidate and its description as one line for the completion scripts.
@@ -158,7 +167,7 @@ func formatCandidate(word, meaning string) string {
 type partialLine struct {
 	node       *kong.Node // the command parsed so far
 	words      []string
-	localNames func() (services, regions []string)
+	localNames func() map[string][]string
 
 	flag *kong.Flag // flag whose value comes next, or nil
 	args int        // positional arguments seen so far
@@ -276,7 +285,7 @@ func (t *partialLine) commandCandidates(start string) (out []string) {
 }
 
 // valueCandidates returns the known values of a flag or argument that begin with the typed prefix:
-// enum values, file names, services or regions. flagPart, such as "--log=", is prepended to each
+// enum values, file names, services, regions, hosts or settings. flagPart, such as "--log=", is prepended to each
 // candidate.
 func (t *partialLine) valueCandidates(v *kong.Value, flagPart, prefix string) (out []string) {
 	var list []string
@@ -292,9 +301,17 @@ func (t *partialLine) valueCandidates(v *kong.Value, flagPart, prefix string) (o
 	// Existing service names are not offered for lateral run, because a new service needs a new
 	// name.
 	case kind == "service" && v.Flag.PlaceHolder == "NAME" && t.node.Name != "run":
-		list, _ = t.localNames()
+		list = t.localNames()[kind]
 	case kind == "region", kind == "database":
-		_, list = t.localNames()
+		list = t.localNames()["database"]
+	case kind == "host" && v.Flag == nil:
+		list = t.localNames()[kind]
+	case kind == "name" && t.node.Parent.Name == "config":
+		for _, s := range setting.All() {
+			if !s.PerDatabase() {
+				list = append(list, s.Name)
+			}
+		}
 	}
 	for _, w := range list {
 		if w != "" && strings.HasPrefix(w, prefix) {

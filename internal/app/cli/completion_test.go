@@ -49,12 +49,17 @@ func TestCompletionCandidates(t *testing.T) {
 		"completion ":                       "bash zsh fish",
 		"comp":                              "completion",
 		"complete":                          "", // hidden commands are not offered
+		"remove w":                          "web1 web2",
+		"config set backup-e":               "backup-every",
+		"config set backup-every ":          "",
 		"keygen ":                           ":files",
 		"version ":                          "",
 	} {
 		cli := commands{}
 		ty := &partialLine{node: newParser(&cli).Model.Node, words: strings.Split(line, " "),
-			localNames: func() ([]string, []string) { return []string{"admin", "groupware"}, []string{"SessionCache", "User"} }}
+			localNames: func() map[string][]string {
+				return map[string][]string{"service": {"admin", "groupware"}, "database": {"SessionCache", "User"}, "host": {"web1", "web2"}}
+			}}
 		var got []string
 		for _, o := range ty.candidates() {
 			word, _, _ := strings.Cut(o, "\t")
