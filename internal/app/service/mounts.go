@@ -12,9 +12,12 @@ import (
 	"lateral/internal/base/textfmt"
 )
 
-// checkMounted refuses a state directory whose volume is listed in /etc/fstab, but is not mounted. A single host
-// would start empty there, and the volume would later hide its writes.
-func checkMounted(dir string) error {
+// checkMounted refuses a state directory without data whose volume is listed in /etc/fstab, but is not mounted.
+// A single host would start empty there, and the volume would later hide its writes.
+func (o *Options) checkMounted(dir string) error {
+	if o.hasDataIn(dir) {
+		return nil
+	}
 	listed, _ := os.ReadFile("/etc/fstab")
 	mounted, err := os.ReadFile("/proc/self/mounts")
 	if err != nil {

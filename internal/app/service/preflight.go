@@ -60,6 +60,9 @@ func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
 		return nil, nil
 	}
 	dir, err := o.dirForData()
+	if err == nil {
+		err = o.checkMounted(dir)
+	}
 	return []string{dir, local.DataDir(dir, o.Service)}, err
 }
 

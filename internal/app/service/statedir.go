@@ -31,10 +31,7 @@ func (v *service) stateDir() (string, error) {
 		if err != nil {
 			return "", stateDirProblem(err)
 		}
-		if v.options.hasDataIn(dir) {
-			return dir, nil
-		}
-		return dir, checkMounted(dir)
+		return dir, v.options.checkMounted(dir)
 	}
 	if slices.ContainsFunc(ccffiles.Endpoints(v.config), func(a ccf.Auxiliary) bool { return a.Lateral.Light }) {
 		return v.options.dirIfWritable(), nil
