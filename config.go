@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 )
 
 // Version is the version of this build, and Commit identifies its commit and that commit's date.
@@ -64,7 +64,7 @@ type Config struct {
 	// empty.
 	CCF *ccf.Config
 	// Network is set by package lateraltest to simulate the network. Programs leave it nil.
-	Network local.Network
+	Network nodeenv.Network
 	Logger  *slog.Logger // nil is slog.Default()
 	// Now returns the wall-clock time, which is used to timestamp writes and to expire elements.
 	// The default is time.Now. Tests set it to simulate clock skew.

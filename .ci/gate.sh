@@ -55,7 +55,7 @@ step_race() {
   local status=0 race=yes
   seeded
   gotest -cpu 1 . ./internal/app/web ./internal/storage/{changelog,disk,persist,remote,store} ./internal/cluster/{discovery,mesh,mesh/bus} \
-    ./internal/regions/{fetch,lease,region,repair} ./internal/db ./internal/db/{replication,replication/replica,shared} \
+    ./internal/regions/{fetch,lease,region,repair} ./internal/db ./internal/db/{replication,replication/replica,settingstore} \
     ./internal/redis/{resp/eventloop,forward,keyspace} || status=1
   listed "$(marked race .)" -cpu 1 || status=1
   return $status

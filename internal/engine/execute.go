@@ -14,7 +14,7 @@ import (
 	"lateral/internal/regions/cached"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/store"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // This file runs a command on this node's data.
@@ -30,7 +30,7 @@ func (r *Region) Execute(ctx context.Context, c cache.Command, await bool) (rep 
 		rep, err = r.writeAtPrimary(ctx, c)
 	// An import reads this host's replica. The primary would make the read wait for the end of that
 	// same import, like the read of any client.
-	case c.Origin == cache.Application && r.Confirms() && !bulk.IsExempt(ctx):
+	case c.Origin == cache.Application && r.Confirms() && !bulkload.IsExempt(ctx):
 		rep, err = r.readAtPrimary(ctx, c)
 	default:
 		rep, err = r.readCommitted(ctx, c, await)

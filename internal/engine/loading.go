@@ -12,7 +12,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication"
 	"lateral/internal/regions/supervisor"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // A region is loaded while it may answer clients. It can become loaded or unloaded at any time.
@@ -130,7 +130,7 @@ func (r *Region) AwaitLoaded(ctx context.Context) error {
 // loadedFor reports whether the region may serve a caller with the given context. A region that is
 // closed to clients only because of an import still serves the import itself.
 func (r *Region) loadedFor(ctx context.Context) bool {
-	return r.LoadedNow() || (bulk.IsExempt(ctx) && r.WhyImporting() != "" && r.WhyLoading() == "")
+	return r.LoadedNow() || (bulkload.IsExempt(ctx) && r.WhyImporting() != "" && r.WhyLoading() == "")
 }
 
 func (r *Region) loadingError() error {
@@ -185,9 +185,9 @@ func (r *Region) SetHeld(held bool) { r.heldByImport.Store(held) }
 func (r *Region) WhyImporting() string {
 	switch {
 	case r.heldByImport.Load():
-		return bulk.WhyHeld
+		return bulkload.WhyHeld
 	case r.Keys.Table.Marked():
-		return bulk.WhyMarked
+		return bulkload.WhyMarked
 	}
 	return ""
 }

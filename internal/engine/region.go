@@ -9,7 +9,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/membership"
@@ -34,7 +34,7 @@ type Region struct {
 	Replica Replica
 	Gate    cached.Gate
 
-	Process    *local.Process
+	Process    *nodeenv.Process
 	Settings   *ccf.Region
 	Replicator *replication.Replicator // nil unless the region is ordered
 	Hosts      *membership.List        // nil on a node without databases

@@ -13,10 +13,10 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/inspect"
-	"lateral/internal/redis/guard"
+	"lateral/internal/redis/keyloss"
 	"lateral/internal/redis/setting"
 	"lateral/internal/transfer/respclient"
 )
@@ -66,16 +66,16 @@ type settingChange struct {
 // change sets or unsets a setting, depending on verb, under the rule for destructive commands.
 func (c *settingChange) change(ctx context.Context, s *console.Streams, verb, name string, value ...string) error {
 	current := setting.CurrentName(strings.ToLower(name))
-	if !guard.Watches(current) {
+	if !keyloss.Watches(current) {
 		return c.send(ctx, s, verb, name, value...)
 	}
 	before, err := c.sendConfig(ctx, "show")
 	if err != nil {
 		return err
 	}
-	step := guard.Request{Unset: []string{current}}
+	step := keyloss.Request{Unset: []string{current}}
 	if verb == "set" {
-		step = guard.Request{Set: map[string]string{current: value[0]}}
+		step = keyloss.Request{Set: map[string]string{current: value[0]}}
 	}
 	outcome, err := c.protect(ctx, s, c.selector(), step)
 	if err != nil {
@@ -91,7 +91,7 @@ func (c *settingChange) change(ctx context.Context, s *console.Streams, verb, na
 	}
 	undo := []string{commandLine(c.selector(), "config", "unset", current)}
 	old := before[current]
-	if setting.Lookup(current).Scope == setting.Host || old.Where == shared.Source || old.Where == shared.ProposedSource {
+	if setting.Lookup(current).Scope == setting.Host || old.Where == settingstore.Source || old.Where == settingstore.ProposedSource {
 		undo[0] = commandLine(c.selector(), "config", "set", current, old.Value)
 	}
 	// The database may have been full under its old limit too, so the restore must be allowed to evict.

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/ops/inspect"
 )
 
@@ -153,7 +153,7 @@ func (c *settingsSource) loadNextStart(services []preflight.Service) (effectiveS
 	effective := effectiveSettings{named: map[string]cache.Setting{}, config: services[0].Config}
 	maps.Copy(effective.named, services[0].Settings)
 	for name, value := range services[0].Stored {
-		effective.named[name] = cache.Setting{Value: value, Where: shared.Source}
+		effective.named[name] = cache.Setting{Value: value, Where: settingstore.Source}
 	}
 	failures := slices.DeleteFunc(lintServices(services).Findings, func(f ccf.Finding) bool { return f.Severity != ccf.Error })
 	if len(failures) > 0 {

@@ -9,7 +9,7 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/ops/inspect"
-	"lateral/internal/redis/guard"
+	"lateral/internal/redis/keyloss"
 	"lateral/internal/transfer/respclient"
 )
 
@@ -21,7 +21,7 @@ type keyGuard struct {
 
 // protect asks the service what a step would do, has the operator confirm that, and makes the
 // service save the keys that the step may drop. The caller then carries the step out.
-func (g *keyGuard) protect(ctx context.Context, s *console.Streams, o *inspect.Selector, step guard.Request) (guard.Outcome, error) {
+func (g *keyGuard) protect(ctx context.Context, s *console.Streams, o *inspect.Selector, step keyloss.Request) (keyloss.Outcome, error) {
 	preview, err := askGuard(ctx, o, step)
 	if err != nil {
 		return preview, err
@@ -31,7 +31,7 @@ func (g *keyGuard) protect(ctx context.Context, s *console.Streams, o *inspect.S
 			return preview, &console.Problem{Saw: "the effect on the keys is unknown: " + preview.Failure, Why: "nothing was changed",
 				Do: "lateral status shows the state of the cluster; to continue without saving any keys, add --force"}
 		}
-		preview = guard.Outcome{Effects: []string{"The effect on the keys is unknown."}, NotKept: preview.Failure}
+		preview = keyloss.Outcome{Effects: []string{"The effect on the keys is unknown."}, NotKept: preview.Failure}
 	}
 	effects := preview.Effects
 	if preview.NotKept != "" {
@@ -63,7 +63,7 @@ func (g *keyGuard) protect(ctx context.Context, s *console.Streams, o *inspect.S
 
 // printRestore prints how to undo a step for which keys have been saved. The commands in first must
 // run before the restore, which needs the given flags.
-func printRestore(out *console.Screen, o *inspect.Selector, saved guard.Outcome, first []string, flags ...string) {
+func printRestore(out *console.Screen, o *inspect.Selector, saved keyloss.Outcome, first []string, flags ...string) {
 	words := append([]string{"restore", saved.Point}, flags...)
 	if saved.RestoreOn == "" {
 		printUndo(out, append(first, commandLine(o, words...))...)
@@ -80,7 +80,7 @@ func printRestore(out *console.Screen, o *inspect.Selector, saved guard.Outcome,
 
 // askGuard sends LATERAL.GUARD to the service. Each request has its own connection, because the
 // service may close an idle connection while the operator is reading the question.
-func askGuard(ctx context.Context, o *inspect.Selector, step guard.Request) (outcome guard.Outcome, err error) {
+func askGuard(ctx context.Context, o *inspect.Selector, step keyloss.Request) (outcome keyloss.Outcome, err error) {
 	raw, err := o.DialRESP(ctx)
 	if err != nil {
 		return outcome, err

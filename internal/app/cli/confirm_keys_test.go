@@ -8,7 +8,7 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/ops/inspect"
-	"lateral/internal/redis/guard"
+	"lateral/internal/redis/keyloss"
 )
 
 func TestUndoSaysWhereToRestore(t *testing.T) {
@@ -17,7 +17,7 @@ func TestUndoSaysWhereToRestore(t *testing.T) {
 		"h1": "to undo this: first\nand then, on h1: lateral restore saved --evict\n",
 	} {
 		var out strings.Builder
-		printRestore(&console.Screen{Writer: &out}, &inspect.Selector{Service: "shop"}, guard.Outcome{Point: "saved", RestoreOn: host}, []string{"first"}, "--evict")
+		printRestore(&console.Screen{Writer: &out}, &inspect.Selector{Service: "shop"}, keyloss.Outcome{Point: "saved", RestoreOn: host}, []string{"first"}, "--evict")
 		if out.String() != want {
 			t.Errorf("%q, want %q", out.String(), want)
 		}

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/inspect"
-	"lateral/internal/redis/guard"
+	"lateral/internal/redis/keyloss"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/archiveclient"
 	"lateral/internal/transfer/respclient"
@@ -45,7 +45,7 @@ func (g *keyGuard) confirmRemoval(ctx context.Context, s *console.Streams, o *in
 		return afterwards, g.confirmLoss(ctx, s, removalEffects(&node.Status, region, cmd)...)
 	}
 	began := time.Now()
-	outcome, err := g.protect(ctx, s, service, guard.Request{Removal: &guard.Removal{Region: region, Prefix: []byte(cmd.Key)}})
+	outcome, err := g.protect(ctx, s, service, keyloss.Request{Removal: &keyloss.Removal{Region: region, Prefix: []byte(cmd.Key)}})
 	switch {
 	case outcome.Point != "":
 		afterwards = func() { printRestore(s.Err, o, outcome, nil) }

@@ -15,14 +15,14 @@ import (
 	"lateral/internal/cluster/discovery"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/jcs"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/mesh/survey"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/cluster/remembered"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/transport"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/regions/cached"
 	"lateral/internal/regions/fetch"
 	"lateral/internal/regions/jcs/javanodes"
@@ -45,7 +45,7 @@ type endpoint struct {
 
 	mesh           *mesh.Mesh
 	replicator     *replication.Replicator // nil unless isOrdered
-	gossip         *shared.Gossip          // exchanges the shared settings; nil unless isOrdered
+	gossip         *settingstore.Gossip    // exchanges the shared settings; nil unless isOrdered
 	log            *changelog.Log
 	replicationLog *changelog.Log // the log of the databases; nil unless isOrdered
 	prober         link.Prober
@@ -112,7 +112,7 @@ func (n *Node) openEndpoint(ctx context.Context, a ccf.Auxiliary) (*endpoint, er
 		e.replicator = transport.Attach(e.mesh, transport.Config{Atomic: n.Atomic()})
 		n.dbs.Owner, n.dbs.Net, n.dbs.Replicator, n.dbs.Files = e, &e.Net, e.replicator, e.orderedFiles()
 		e.hosts.Replicator = e.replicator
-		e.gossip = shared.NewGossip(e.mesh, n.shared)
+		e.gossip = settingstore.NewGossip(e.mesh, n.shared)
 		e.mesh.On.LinkReleased.Add(e.hosts.ForgetRemoved)
 		e.mesh.On.SharesChanged.Add(n.noteOtherModes)
 		e.serveRequests()
@@ -200,7 +200,7 @@ func (e *endpoint) meshConfig(id cache.NodeID) mesh.Config {
 
 func (e *endpoint) repairConfig() repair.Config {
 	c := repair.Config{Unidentified: e.unidentified}
-	if network, ok := e.n.local.Network.(local.FastDiscoveryNetwork); ok {
+	if network, ok := e.n.local.Network.(nodeenv.FastDiscoveryNetwork); ok {
 		c.Settle = network.DiscoveryTime()
 	}
 	if e.c.Standalone {

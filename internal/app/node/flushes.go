@@ -5,7 +5,7 @@ package node
 import (
 	"lateral/internal/base/cache"
 	"lateral/internal/db/localdb"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/persist"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/flushed"
@@ -36,7 +36,7 @@ func (n *Node) CompactFiles() {
 // keepFlushed returns the keep-flushed setting of the cluster, or else of this host. It does not
 // ask the Redis server, because that starts only after the files have been read.
 func (n *Node) keepFlushed() retention.Flushed {
-	text, ofCluster := n.shared.Get(shared.ConfigPrefix + retention.FlushedName)
+	text, ofCluster := n.shared.Get(settingstore.ConfigPrefix + retention.FlushedName)
 	if !ofCluster {
 		text = n.local.CCF.Directives[retention.FlushedName].Value
 	}

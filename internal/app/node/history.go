@@ -12,8 +12,8 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/role"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/ops/history"
 )
 
@@ -31,7 +31,7 @@ func (n *Node) History() *history.Monitor {
 	defer r.mu.Unlock()
 	if r.monitor.Load() == nil {
 		m := history.New(n.local.Host+"/"+n.local.Service, n.version, historySource{n})
-		if local.Persists(n.local.CCF) {
+		if nodeenv.Persists(n.local.CCF) {
 			m.KeepEventsWith(n.local.FS, n.local.DataDir())
 		}
 		r.monitor.Store(m)

@@ -15,8 +15,8 @@ import (
 	"lateral/internal/db/replication/commands"
 	"lateral/internal/engine"
 	"lateral/internal/storage/store"
-	"lateral/internal/transfer/bulk"
-	"lateral/internal/transfer/bulk/ingest"
+	"lateral/internal/transfer/bulkload"
+	"lateral/internal/transfer/bulkload/ingest"
 )
 
 func (m *Region) MaxBytes() int64 {
@@ -26,8 +26,8 @@ func (m *Region) MaxBytes() int64 {
 
 func (m *Region) OwnLimit() int64 { return m.Keys.Table.Rule().Limit }
 
-func (m *Region) SizeOf(key string, v cache.Value, volatile, ownLife bool) (bulk.Size, error) {
-	size := bulk.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: store.EntryWeight(key, &v, ownLife)}
+func (m *Region) SizeOf(key string, v cache.Value, volatile, ownLife bool) (bulkload.Size, error) {
+	size := bulkload.Size{Keys: 1, Bytes: int64(len(key) + v.Size()), Memory: store.EntryWeight(key, &v, ownLife)}
 	if m.Keys.Table.Rule().Takes(volatile) {
 		size.Evictable = size.Memory
 	}
@@ -88,7 +88,7 @@ func (n *Node) openHolds() {
 		return all
 	}
 	n.questions = question.New(question.Config{Node: n.local.Clock.Node, Meshes: meshes, Answer: n.answer})
-	n.holds = bulk.NewHolds(bulk.Config{Process: n.local.Clock.Node, IsInView: n.isInView, Ask: n.questions.Ask, Hold: n.holdRegions, Report: n.reportCapacity})
+	n.holds = bulkload.NewHolds(bulkload.Config{Process: n.local.Clock.Node, IsInView: n.isInView, Ask: n.questions.Ask, Hold: n.holdRegions, Report: n.reportCapacity})
 }
 
 func (n *Node) isInView(process cache.NodeID) bool {
@@ -142,18 +142,18 @@ func (n *Node) holdRegions(names []string, remote bool) {
 // has left its marker, and otherwise "". Clients that are passed through to an import's source do not
 // use the region, and the switch replaces its keys.
 func abandonedImport(e *Region) string {
-	if e.WhyImporting() == bulk.WhyMarked && (e.IsPassedThrough == nil || !e.IsPassedThrough()) {
-		return bulk.WhyMarked
+	if e.WhyImporting() == bulkload.WhyMarked && (e.IsPassedThrough == nil || !e.IsPassedThrough()) {
+		return bulkload.WhyMarked
 	}
 	return ""
 }
 
 // reportCapacity reports this node's memory limit and usage, so that an import can check whether
 // its data will fit.
-func (n *Node) reportCapacity(names []string, remote bool) bulk.Report {
+func (n *Node) reportCapacity(names []string, remote bool) bulkload.Report {
 	l := &n.local.Limiter
 	l.Budget.Reconcile()
-	report := bulk.Report{Name: n.local.Host + "/" + n.local.Service, Regions: map[string]bulk.Usage{}}
+	report := bulkload.Report{Name: n.local.Host + "/" + n.local.Service, Regions: map[string]bulkload.Usage{}}
 	if limit := l.Limit.Load(); limit > 0 {
 		report.Limit = max(n.local.Limiter.DataLimit(limit)-l.Overhead.Load(), 1)
 	}
@@ -162,7 +162,7 @@ func (n *Node) reportCapacity(names []string, remote bool) bulk.Report {
 	report.InSync = n.Replicator() != nil && n.Replicator().Reads.HasLease()
 	for _, r := range n.regions.all() {
 		data, tombstones := r.Memory()
-		size := bulk.Size{Memory: data + tombstones, Evictable: r.Evictable()}
+		size := bulkload.Size{Memory: data + tombstones, Evictable: r.Evictable()}
 		report.Used.Memory += size.Memory
 		report.Used.Evictable += size.Evictable
 		settings, _ := n.local.CCF.Region(r.Name())
@@ -176,14 +176,14 @@ func (n *Node) reportCapacity(names []string, remote bool) bulk.Report {
 }
 
 // Bulk returns the interface through which an import writes to this node.
-func (n *Node) Bulk() bulk.Node { return &n.importer }
+func (n *Node) Bulk() bulkload.Node { return &n.importer }
 
 // settleAtPrimary waits for the imported keys to be replicated, and returns the time part of a new
 // stamp. The primary assigns all stamps of a database, so it gets the stamp by sending the primary
 // an empty batch.
 func (m *Region) settleAtPrimary(ctx context.Context) (version uint64, err error) {
-	receipts := make(chan bulk.Receipt, 1)
-	commands.Batch{}.Start(m.Replicator, m.n.importer.WriteAsPrimary, func(r bulk.Receipt) { receipts <- r })
+	receipts := make(chan bulkload.Receipt, 1)
+	commands.Batch{}.Start(m.Replicator, m.n.importer.WriteAsPrimary, func(r bulkload.Receipt) { receipts <- r })
 	receipt := <-receipts
 	if b := m.Local.Backing(); b != nil && receipt.Err == nil {
 		return receipt.Time, b.AskSync(ctx)

@@ -18,14 +18,14 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/cluster/mesh/question"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/evictionflags"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/raftimport"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/tierimport"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/engine/tieradmin"
@@ -34,8 +34,8 @@ import (
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/flushed"
-	"lateral/internal/transfer/bulk"
-	"lateral/internal/transfer/bulk/ingest"
+	"lateral/internal/transfer/bulkload"
+	"lateral/internal/transfer/bulkload/ingest"
 )
 
 // Config holds the settings for Open. Most fields correspond to those of lateral.Config. Package
@@ -46,7 +46,7 @@ type Config struct {
 	Files   []string
 
 	CCF      *ccf.Config
-	Network  local.Network
+	Network  nodeenv.Network
 	Logger   *slog.Logger
 	Now      func() time.Time
 	StateDir string
@@ -64,7 +64,7 @@ type Config struct {
 // A Node is one service's member of the cluster. Its methods may be called by
 // many goroutines at once.
 type Node struct {
-	local        local.Process
+	local        nodeenv.Process
 	servers      map[string]*cached.RemoteServer // the remote tiers of the ccf, by auxiliary
 	version      string
 	loaderFailed func(value any, stack []byte) error
@@ -74,10 +74,10 @@ type Node struct {
 	bus          *bus.Bus
 	questions    *question.Exchange
 	importer     ingest.Writer
-	holds        *bulk.Holds
+	holds        *bulkload.Holds
 	raftImport   *raftimport.Importer
 	diskTiers    *tierimport.Import // nil unless this start loads the disk tiers of an earlier release
-	shared       *shared.Store
+	shared       *settingstore.Store
 	// this host's passwords and users that have no effect; set by ReportSettings
 	overriddenLogins atomic.Pointer[[]cache.Override]
 	endpoints        []*endpoint
@@ -100,7 +100,7 @@ type Node struct {
 	access          atomic.Pointer[func() cache.ClientAccess] // returns the access rules of the client listeners; set by ReportAccess
 
 	stop context.CancelFunc
-	err  error // why the node has stopped; valid once local.Done is closed
+	err  error // why the node has stopped; valid once nodeenv.Done is closed
 }
 
 // Bus returns the message bus that connects this node's Redis server with the Redis servers of its
@@ -192,7 +192,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 // newNode returns a node that has opened no file or socket yet.
 func newNode(ctx context.Context, c Config) *Node {
 	n := &Node{files: c.Files, version: c.Version, loaderFailed: c.LoaderFailed}
-	n.local = local.Process{Service: cmp.Or(c.Service, "lateral"), Host: c.Host, PID: os.Getpid(), StateDir: c.StateDir, Started: time.Now(),
+	n.local = nodeenv.Process{Service: cmp.Or(c.Service, "lateral"), Host: c.Host, PID: os.Getpid(), StateDir: c.StateDir, Started: time.Now(),
 		CCF: c.CCF, Network: c.Network, Log: c.Logger, Done: make(chan struct{})}
 	n.dbs.Process, n.dbs.Creating = &n.local, &n.regions.mu
 	n.local.Clock.Node = cache.NodeID(rand.Uint64() | 1)
@@ -202,7 +202,7 @@ func newNode(ctx context.Context, c Config) *Node {
 	n.local.Disks.Life, n.local.Disks.Stop = context.WithCancel(context.WithoutCancel(ctx))     // #nosec G118 -- called when the node closes
 	n.local.Remotes.Life, n.local.Remotes.Stop = context.WithCancel(context.WithoutCancel(ctx)) // #nosec G118 -- called when the node closes
 	n.regions.table.Store(&regionTable{byName: map[string]*Region{}})
-	n.local.Time.Steady.Wall, n.local.Time.Suspended = c.Now, local.SuspensionOf(c.Network)
+	n.local.Time.Steady.Wall, n.local.Time.Suspended = c.Now, nodeenv.SuspensionOf(c.Network)
 	n.local.Wall = n.local.Time.Now
 	n.local.Limiter.Open(n.local.Now)
 	n.dbs.Copies.Dataset = n.copySource
@@ -215,9 +215,9 @@ func newNode(ctx context.Context, c Config) *Node {
 		n.local.Log = slog.Default()
 	}
 	if n.local.Network == nil {
-		n.local.Network = local.Machine{}
+		n.local.Network = nodeenv.Machine{}
 	}
-	n.local.FS = cmp.Or[vfs.FS](c.FS, local.FileSystemOf(n.local.Network))
+	n.local.FS = cmp.Or[vfs.FS](c.FS, nodeenv.FileSystemOf(n.local.Network))
 	return n
 }
 
@@ -248,7 +248,7 @@ func (n *Node) configure() (err error) {
 			return err
 		}
 	}
-	if network, ok := n.local.Network.(local.PrivateNetwork); ok && network.IsPrivate() {
+	if network, ok := n.local.Network.(nodeenv.PrivateNetwork); ok && network.IsPrivate() {
 		n.local.CCF = ccf.OnPrivateNetwork(n.local.CCF)
 	} else if n.local.CCF, err = ccf.OnMachine(n.local.CCF); err != nil {
 		return err

@@ -42,7 +42,7 @@ func (n *Node) repairDataDir() error {
 }
 
 // damagedFiles lets a restore replace the data of a host that waits because its files were damaged.
-// It implements bulk.Damage.
+// It implements bulkload.Damage.
 type damagedFiles struct{ n *Node }
 
 func (d damagedFiles) Waits(replacesAll bool) (bool, error) {

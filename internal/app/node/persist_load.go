@@ -16,7 +16,7 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/engine"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/sysinfo"
@@ -90,7 +90,7 @@ func (n *Node) loadFiles() error {
 		return nil
 	})
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+		return fmt.Errorf("%w: %w", nodeenv.ErrStateDir, err)
 	}
 	if err != nil {
 		return fmt.Errorf("state directory: %w", err)

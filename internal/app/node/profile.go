@@ -10,7 +10,7 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/endpoints"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/ops/health"
 	"lateral/internal/redis/setting"
 )
@@ -67,7 +67,7 @@ func (n *Node) differencesInForce() (list []cache.HostDifference) {
 	}
 	own, peers := e.gossip.Reported()
 	for _, p := range peers {
-		for _, d := range health.CompareInForce(own, p.Settings, shared.Source) {
+		for _, d := range health.CompareInForce(own, p.Settings, settingstore.Source) {
 			d.Peer, d.There = p.Peer, cache.Setting{Value: mesh.Clean(d.There.Value, mesh.MaxName), Where: mesh.Clean(d.There.Where, mesh.MaxName)}
 			list = append(list, d)
 		}

@@ -9,7 +9,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/db/raftimport"
 	"lateral/internal/db/replication/commands"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // openRaftImport reads the files that exact regions had in earlier releases. It must run after the
@@ -31,7 +31,7 @@ func (n *Node) openRaftImport() (err error) {
 				batch[i].Command = writes[i]
 			}
 			result := make(chan error, 1)
-			batch.Start(o, n.importer.WriteAsPrimary, func(r bulk.Receipt) { result <- r.Err })
+			batch.Start(o, n.importer.WriteAsPrimary, func(r bulkload.Receipt) { result <- r.Err })
 			select {
 			case err := <-result:
 				return err

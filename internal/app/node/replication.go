@@ -16,12 +16,12 @@ import (
 
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/persist"
@@ -98,7 +98,7 @@ func (n *Node) openReplicator() error {
 		path := filepath.Join(n.local.DataDir(), membership.ViewFile)
 		record, err := n.local.ReadDataFile(membership.ViewFile)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+			return fmt.Errorf("%w: %w", nodeenv.ErrStateDir, err)
 		}
 		e.hadRecord = record != nil
 		if e.hadRecord {
@@ -129,9 +129,9 @@ func (n *Node) openReplicator() error {
 	e.replicator.Open(h)
 	// Follow the cluster's setting here and not in the Redis server, which starts only after the
 	// replicator, and which an embedded node does not have.
-	n.shared.Watch(func(shared.Change) {
+	n.shared.Watch(func(settingstore.Change) {
 		e.replicator.Views.SetClusterDownAfter(n.clusterDownAfter())
-		policy := setting.NewSyncPolicy(n.local.CCF.Directives, n.shared.All(shared.ConfigPrefix))
+		policy := setting.NewSyncPolicy(n.local.CCF.Directives, n.shared.All(settingstore.ConfigPrefix))
 		n.syncPolicy.Store(&policy)
 		e.replicator.Syncs.SyncAlways(policy.AnyDurable() || e.hasOrderedConfig(func(r *ccf.Region) bool { return r.Exact && r.Persist }))
 	})
@@ -155,7 +155,7 @@ func (n *Node) SQLWitness() *witnessadmin.Admin { return n.sqlWitness }
 // clusterDownAfter returns the cluster's setting down-after, or else the value of this host's flag or
 // redis.conf. It is 0 if neither is set.
 func (n *Node) clusterDownAfter() time.Duration {
-	text, _ := n.shared.Get(shared.ConfigPrefix + setting.DownAfter.Name)
+	text, _ := n.shared.Get(settingstore.ConfigPrefix + setting.DownAfter.Name)
 	own := n.local.CCF.Directives[setting.DownAfter.Name].Value
 	value, _ := setting.DownAfter.Type.Parse(cmp.Or(text, own)) // the zero Value if it is not set
 	return time.Duration(value.Number)

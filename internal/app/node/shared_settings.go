@@ -15,23 +15,23 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/evictionflags"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/vfs"
 )
 
 // Shared returns the settings that all hosts share. On a node without databases, they apply to this
 // node only.
-func (n *Node) Shared() *shared.Store { return n.shared }
+func (n *Node) Shared() *settingstore.Store { return n.shared }
 
 // openShared loads the shared settings from the data directory. It fails if the file cannot be
 // read, because the node might otherwise serve clients without its password.
 func (n *Node) openShared() error {
-	c := shared.Config{
+	c := settingstore.Config{
 		Proposes: n.awaitsFounding, AwaitsCluster: n.awaitsCluster, Primary: n.primaryProcess,
 		Admit: n.awaitCurrentHosts, Ask: n.askForLock, Confirm: n.confirmShared, Replicate: n.replicateShared,
 	}
@@ -40,7 +40,7 @@ func (n *Node) openShared() error {
 		var err error
 		c.Entries, err = membership.ReadShared(n.local.FS, n.local.DataDir())
 		if errors.Is(err, fs.ErrPermission) {
-			return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+			return fmt.Errorf("%w: %w", nodeenv.ErrStateDir, err)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w; without this file the host uses the settings of the other hosts, or else its flags", path, err)
@@ -48,9 +48,9 @@ func (n *Node) openShared() error {
 		n.local.ReadDataFile(membership.SharedFile) // the file may never change, and must still be repaired
 		c.Save = func(file []byte) error { return n.local.WriteDataFile(membership.SharedFile, file, vfs.ReplaceFile) }
 	}
-	n.shared = shared.New(c)
+	n.shared = settingstore.New(c)
 	n.eviction = evictionflags.Eviction{Process: &n.local, Shared: n.shared, Changed: n.applyRules}
-	n.shared.Watch(func(shared.Change) { n.applyRules() })
+	n.shared.Watch(func(settingstore.Change) { n.applyRules() })
 	return nil
 }
 
@@ -158,8 +158,8 @@ func (n *Node) ReportSettings(settings map[string]cache.Setting, logins []cache.
 // the cluster's settings replace them.
 func (n *Node) overridden() []cache.Override {
 	chosen := n.Eviction()
-	for name, value := range n.shared.All(shared.ConfigPrefix) {
-		chosen[name] = cache.Setting{Value: value, Where: shared.Source}
+	for name, value := range n.shared.All(settingstore.ConfigPrefix) {
+		chosen[name] = cache.Setting{Value: value, Where: settingstore.Source}
 	}
 	list := setting.Overridden(n.local.CCF.Directives, chosen)
 	if logins := n.overriddenLogins.Load(); logins != nil {
@@ -173,7 +173,7 @@ func (n *Node) overridden() []cache.Override {
 func (n *Node) Eviction() map[string]cache.Setting { return n.eviction.Settings() }
 
 // The functions below decide what happens to the settings that a host had before it joined a
-// cluster, called its proposals. Package shared describes the rules.
+// cluster, called its proposals. Package settingstore describes the rules.
 
 // awaitsCluster reports whether this host was invited to a cluster and has no view yet.
 func (n *Node) awaitsCluster() bool {
@@ -232,5 +232,5 @@ func (n *Node) broughtSettings() *cache.BroughtSettings {
 	if len(all) == 0 {
 		return nil
 	}
-	return &cache.BroughtSettings{Names: all, Pending: !settled, Replaced: replaced, OwnPassword: n.shared.IsProposed(shared.Password)}
+	return &cache.BroughtSettings{Names: all, Pending: !settled, Replaced: replaced, OwnPassword: n.shared.IsProposed(settingstore.Password)}
 }

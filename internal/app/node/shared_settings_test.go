@@ -9,21 +9,21 @@ import (
 	"strings"
 	"testing"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 )
 
 func TestReplacedSettingIsReportedOnce(t *testing.T) {
-	const timeout, fsync = shared.ConfigPrefix + "timeout", shared.ConfigPrefix + "appendfsync"
-	proposals := []shared.Entry{{Name: timeout, Value: "300"}, {Name: fsync, Value: "always"}}
-	n := &Node{shared: shared.New(shared.Config{Entries: proposals})}
+	const timeout, fsync = settingstore.ConfigPrefix + "timeout", settingstore.ConfigPrefix + "appendfsync"
+	proposals := []settingstore.Entry{{Name: timeout, Value: "300"}, {Name: fsync, Value: "always"}}
+	n := &Node{shared: settingstore.New(settingstore.Config{Entries: proposals})}
 	var log strings.Builder
 	n.local.Log = slog.New(slog.NewTextHandler(&log, nil))
 	var reported []string
-	for _, e := range []shared.Entry{
+	for _, e := range []settingstore.Entry{
 		{Name: timeout, Value: "10", Version: 5}, {Name: fsync, Value: "no", Version: 6},
 		{Name: timeout, Value: "300", Version: 7}, {Name: timeout, Value: "20", Version: 8},
 	} {
-		n.shared.Merge(shared.Change{Entries: []shared.Entry{e}})
+		n.shared.Merge(settingstore.Change{Entries: []settingstore.Entry{e}})
 		reported = n.logReplaced(reported)
 	}
 	for _, name := range []string{"timeout", "appendfsync"} {

@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"lateral/internal/app/node"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/redis/clientpath"
 	"lateral/internal/redis/setting"
 )
@@ -18,14 +18,14 @@ func (v *service) checkClientPaths(ctx context.Context) {
 	if replicator == nil || v.options.failoverDirective() == "" {
 		return
 	}
-	v.paths.Run(ctx, clientpath.Config{Cluster: replicator, Dial: local.Machine{}.Dial, TLS: v.clients.tls,
+	v.paths.Run(ctx, clientpath.Config{Cluster: replicator, Dial: nodeenv.Machine{}.Dial, TLS: v.clients.tls,
 		Passive: v.options.redis.Get(setting.AnnounceCheck).Text == "no"})
 }
 
 // checkPeerPorts starts to try the ports of the linked peers, until the node has stopped.
 func (v *service) checkPeerPorts() {
 	ctx, stop := context.WithCancel(context.Background())
-	go v.peerPorts.Run(ctx, v.node.Status, local.Machine{}.Dial)
+	go v.peerPorts.Run(ctx, v.node.Status, nodeenv.Machine{}.Dial)
 	go func() {
 		<-v.node.Done()
 		stop()

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/profile"
 )
@@ -16,7 +16,7 @@ import (
 // warnCopiedDump tells an operator who restores in Redis's way, by copying dump.rdb into a directory of
 // the stopped service, that the file is not loaded. It must run before the data files are opened.
 func (v *service) warnCopiedDump(stateDir string) {
-	dataDir := local.DataDir(stateDir, v.options.Service)
+	dataDir := nodeenv.DataDir(stateDir, v.options.Service)
 	for _, dir := range []string{v.options.saveDir(), stateDir, dataDir} {
 		path := filepath.Join(dir, archive.SaveFile)
 		if path != v.options.redis.Snapshot && isCopiedDump(path, dataDir) {

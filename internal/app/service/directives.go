@@ -11,7 +11,7 @@ import (
 
 	"lateral/internal/app/redisconf"
 	"lateral/internal/base/cache"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 )
 
 // uncomparedFlags are the flags that identify a host or its role, that may contain a credential, or that
@@ -52,7 +52,7 @@ func (o *Options) directives(p *Plan) map[string]cache.Setting {
 	}
 	fallback("maxmemory", fmt.Sprint(p.MaxMemory), byDefault)
 	fallback("protected-mode", "yes", byDefault)
-	if local.Persists(p.Config) {
+	if nodeenv.Persists(p.Config) {
 		fallback("appendonly", "yes", byDefault)
 	}
 	for _, address := range o.Resp {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"lateral/internal/app/console"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/tierimport"
 	"lateral/internal/ops/sysinfo"
 	"lateral/internal/storage/eviction"
@@ -22,7 +22,7 @@ func (o *Options) CheckDiskTiers(p *Plan) (regions []string, err error) {
 	dir, _ := o.dirForData() // PersistenceDirs reports the error
 	var tiers *tierimport.Import
 	for range 3 {
-		if tiers, err = tierimport.Find(&local.Process{CCF: p.Config, Service: o.Service, StateDir: dir, FS: vfs.OS{}}, true); err == nil {
+		if tiers, err = tierimport.Find(&nodeenv.Process{CCF: p.Config, Service: o.Service, StateDir: dir, FS: vfs.OS{}}, true); err == nil {
 			break
 		}
 	}

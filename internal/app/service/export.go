@@ -23,7 +23,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/membership"
 	"lateral/internal/ops/health"
 	"lateral/internal/redis/keyspace"
@@ -49,7 +49,7 @@ func DataFiles(dir string) (names []string) {
 // FilesDir returns where a service with these options keeps its data.
 func (o *Options) FilesDir() (string, error) {
 	dir, err := o.dirForData()
-	return local.DataDir(dir, cmp.Or(o.Service, DefaultName)), err
+	return nodeenv.DataDir(dir, cmp.Or(o.Service, DefaultName)), err
 }
 
 // An Export converts the Redis databases in a data directory to an RDB file. It runs a standalone
@@ -68,7 +68,7 @@ func (x Export) WriteRDB(ctx context.Context, to io.Writer) (summary backup.Summ
 		return summary, err
 	}
 	defer vfs.RemoveAll(vfs.OS{}, state)
-	if err := x.copyFiles(local.DataDir(state, DefaultName)); err != nil {
+	if err := x.copyFiles(nodeenv.DataDir(state, DefaultName)); err != nil {
 		return summary, err
 	}
 	config, plan, err := x.settings()

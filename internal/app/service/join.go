@@ -9,7 +9,7 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/membership"
 )
 
@@ -73,7 +73,7 @@ func (c JoinCounts) CheckDirection(force string) error {
 // checkJoin checks the direction of the join if --join makes this host join a new cluster.
 func (v *service) checkJoin(ctx context.Context, stateDir string) error {
 	o := v.options
-	dir := local.DataDir(stateDir, o.Service)
+	dir := nodeenv.DataDir(stateDir, o.Service)
 	if o.Join == "" || o.JoinForce || !membership.WouldReplaceDataDir(v.config, dir) {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/servicename"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/membership"
 	"lateral/internal/engine"
 	"lateral/internal/redis/setting"
@@ -56,14 +56,14 @@ func (o *Options) BackupDir() string { return o.redis.Get(setting.BackupDir).Tex
 // PersistenceDirs returns the state directory and the service's data directory inside it, or
 // nothing if no region is persistent. It creates no directory.
 func (o *Options) PersistenceDirs(p *Plan) ([]string, error) {
-	if !local.Persists(p.Config) {
+	if !nodeenv.Persists(p.Config) {
 		return nil, nil
 	}
 	dir, err := o.dirForData()
 	if err == nil {
 		err = o.checkMounted(dir)
 	}
-	return []string{dir, local.DataDir(dir, o.Service)}, err
+	return []string{dir, nodeenv.DataDir(dir, o.Service)}, err
 }
 
 // CheckWitness returns the error with which a host that has data refuses to start as a witness.

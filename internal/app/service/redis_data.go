@@ -26,7 +26,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/redis/setting"
 )
 
@@ -80,7 +80,7 @@ func (o *Options) findRedisData() {
 
 func (o *Options) loadMarker() string {
 	dir, _ := o.dirForData()
-	return local.DataDir(dir, cmp.Or(o.Service, DefaultName)) + ".loading"
+	return nodeenv.DataDir(dir, cmp.Or(o.Service, DefaultName)) + ".loading"
 }
 
 // prepareRedisData creates or removes the marker file. It must run before the data directory is
@@ -106,7 +106,7 @@ func (v *service) prepareRedisData() error {
 }
 
 func (v *service) markLoad(content string) error {
-	if !local.Persists(v.config) {
+	if !nodeenv.Persists(v.config) {
 		return nil
 	}
 	path := v.options.loadMarker()
@@ -187,7 +187,7 @@ func (v *service) importRedisData(ctx context.Context, again bool) (result impor
 	o := v.options
 	c := importer.Config{Evict: o.redis.MaxMemory > 0 || o.redis.Has(eviction.PolicyName), Progress: func(importer.Progress) {},
 		Note: func(text string) { v.log.Warn("Redis's data", "notes", text) }}
-	if local.Persists(v.config) {
+	if nodeenv.Persists(v.config) {
 		c.TempDir = filepath.Dir(o.loadMarker())
 	}
 	if again {

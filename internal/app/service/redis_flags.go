@@ -17,9 +17,9 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/membership"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/vfs"
@@ -71,18 +71,18 @@ func (o *Options) applyRedisFlags() error {
 		return err
 	}
 	entries := o.readStored()
-	o.stored, o.storedNames = resp.StoredSettings(shared.New(shared.Config{Entries: entries})), shared.Labels(entries)
+	o.stored, o.storedNames = resp.StoredSettings(settingstore.New(settingstore.Config{Entries: entries})), settingstore.Labels(entries)
 	return o.applyListeners()
 }
 
 // readStored returns the settings that the cluster had when this host last ran. It ignores errors,
 // because the node refuses to start later if the file is unreadable.
-func (o *Options) readStored() []shared.Entry {
+func (o *Options) readStored() []settingstore.Entry {
 	dir, err := o.dirForData()
 	if err != nil {
 		return nil
 	}
-	entries, _ := membership.ReadShared(vfs.OS{}, local.DataDir(dir, cmp.Or(o.Service, DefaultName)))
+	entries, _ := membership.ReadShared(vfs.OS{}, nodeenv.DataDir(dir, cmp.Or(o.Service, DefaultName)))
 	return entries
 }
 
@@ -178,7 +178,7 @@ func (o *Options) applyStorage() error {
 }
 
 func (o *Options) hasDataIn(dir string) bool {
-	return exists(local.DataDir(dir, cmp.Or(o.Service, DefaultName)))
+	return exists(nodeenv.DataDir(dir, cmp.Or(o.Service, DefaultName)))
 }
 
 func exists(path string) bool {
@@ -189,7 +189,7 @@ func exists(path string) bool {
 // checkDir refuses a dir directive that names an unusable directory. Any other directory would lack
 // the service's keys and its password. A service that keeps no data needs no directory.
 func (o *Options) checkDir(p *Plan) error {
-	if !o.hasUnusableDir || !local.Persists(p.Config) {
+	if !o.hasUnusableDir || !nodeenv.Persists(p.Config) {
 		return nil
 	}
 	dir := o.redis.Dir

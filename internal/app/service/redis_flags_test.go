@@ -20,7 +20,7 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/redisconf"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/redis/setting"
 )
 
@@ -211,7 +211,7 @@ func TestPersistenceOfRedisFlags(t *testing.T) {
 		"service=a config=cache.ccf": false, "service=a config=cache.ccf appendonly=yes": true,
 		"service=a config=cache.ccf resp=7": true, "service=a config=cache.ccf resp=7 save=": false,
 	} {
-		if _, p := resolved(t, words); local.Persists(p.Config) != want {
+		if _, p := resolved(t, words); nodeenv.Persists(p.Config) != want {
 			t.Errorf("%s: want Persist=%v", words, want)
 		}
 	}

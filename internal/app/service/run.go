@@ -32,7 +32,7 @@ import (
 	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/cluster/rotation"
 	"lateral/internal/db/membership"
 	"lateral/internal/db/witnessadmin"
@@ -236,7 +236,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if local.Persists(v.config) {
+	if nodeenv.Persists(v.config) {
 		v.log.Info("keeping data on disk", "state_dir", dir)
 		v.warnCopiedDump(dir)
 		// Ask systemd to keep waiting. The node cannot report progress yet, and a restart would
@@ -276,7 +276,7 @@ func (v *service) openNode(maxMemory int64) (*lateral.Node, error) {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return nil, v.takenPortProblem(err)
 	}
-	if errors.Is(err, local.ErrStateDir) {
+	if errors.Is(err, nodeenv.ErrStateDir) {
 		return nil, stateDirProblem(err)
 	}
 	if err == nil && origin == membership.Granted {

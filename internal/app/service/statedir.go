@@ -19,14 +19,14 @@ import (
 	"lateral/internal/app/web"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/ops/sysinfo"
 )
 
 // stateDir returns the directory for the state that must survive a reboot, or "" if the service
 // needs none.
 func (v *service) stateDir() (string, error) {
-	if local.Persists(v.config) {
+	if nodeenv.Persists(v.config) {
 		dir, err := v.options.dirForData()
 		if err != nil {
 			return "", stateDirProblem(err)
@@ -62,7 +62,7 @@ func (o *Options) dirIfWritable() string {
 func (o *Options) dirWithData() string {
 	dir, err := o.dirForData()
 	if err == nil {
-		_, err = os.Stat(local.DataDir(dir, o.Service))
+		_, err = os.Stat(nodeenv.DataDir(dir, o.Service))
 	}
 	if err != nil {
 		return ""

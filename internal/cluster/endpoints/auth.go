@@ -20,9 +20,9 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/cluster/rotation"
 	"lateral/internal/cluster/secret"
@@ -258,7 +258,7 @@ func (s *authenticator) javaFrom() string {
 // outside the data directory, because a host that moves its data to a backup directory must still
 // be able to link with its cluster.
 func SecretFile(stateDir, service, endpoint string) string {
-	return filepath.Join(stateDir, local.FileName(service)+"."+local.FileName(endpoint)+".secret")
+	return filepath.Join(stateDir, nodeenv.FileName(service)+"."+nodeenv.FileName(endpoint)+".secret")
 }
 
 // ReadRotation reads the stored state of secret rotation from path. It returns the zero Record if

@@ -20,9 +20,9 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/beacon"
 	"lateral/internal/cluster/discovery"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/cluster/rotation"
 	"lateral/internal/cluster/secret"
@@ -36,7 +36,7 @@ type Endpoint struct {
 	Rotator   *rotation.Rotator // replaces the cluster secret; nil unless Rotates
 
 	Owner      Owner
-	Process    *local.Process
+	Process    *nodeenv.Process
 	Name       string
 	Config     *ccf.Lateral
 	Mesh       *mesh.Mesh

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/ops/sysinfo"
 )
 
@@ -182,7 +182,7 @@ func (e *Endpoint) measureMTU(ctx context.Context, conn net.Conn, d *cache.Surve
 	}
 	// Send the smallest size first, so that the other end recognizes the connection as a probe.
 	least := slices.Min(sysinfo.PacketSizes)
-	switch n, err := sysinfo.ProbePacketSizes(ctx, c, local.ProbeOpening, []int{least, full}, fullProbeTimeout); {
+	switch n, err := sysinfo.ProbePacketSizes(ctx, c, nodeenv.ProbeOpening, []int{least, full}, fullProbeTimeout); {
 	case n == full:
 		d.Fits = full
 		return
@@ -209,7 +209,7 @@ func (e *Endpoint) measureMTU(ctx context.Context, conn net.Conn, d *cache.Surve
 	}
 	// Try the smallest size first, and the full size again at the end.
 	slices.Reverse(sizes)
-	n, err := sysinfo.ProbePacketSizes(ctx, c, local.ProbeOpening, sizes, stepProbeTimeout)
+	n, err := sysinfo.ProbePacketSizes(ctx, c, nodeenv.ProbeOpening, sizes, stepProbeTimeout)
 	c.SetLinger(0)
 	if err != nil || n == 0 {
 		return

@@ -102,7 +102,7 @@
 //	48 order     a message of package replication; only to peers with order in their hello
 //	52 log       a frame of package replication/replica
 //	56 lifeline  JSON: from, to (ids), dial (of their link), port; in place of the hello on a second, idle connection (exit_proof.go)
-//	70 settings  byte 1 if the receiver may have missed them; entries of package shared; only to peers with order in their hello
+//	70 settings  byte 1 if the receiver may have missed them; entries of package settingstore; only to peers with order in their hello
 //	71 confirm   uvarint number of a request to store the settings
 //	72 stored    the number of that request; the rest of the payload says what has failed
 //	73 in-force  JSON: value and source of the settings that should be equal on all hosts

@@ -14,9 +14,9 @@ import (
 	"strconv"
 
 	"lateral/internal/base/textfmt"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/storage/vfs"
 )
 
@@ -49,7 +49,7 @@ type scope struct {
 
 // Path returns the file in which an endpoint remembers its peers.
 func Path(stateDir, service, endpoint string) string {
-	return filepath.Join(stateDir, local.FileName(service)+"."+local.FileName(endpoint)+".peers")
+	return filepath.Join(stateDir, nodeenv.FileName(service)+"."+nodeenv.FileName(endpoint)+".peers")
 }
 
 // decodeFile parses and checks the content of a file.

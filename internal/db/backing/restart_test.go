@@ -15,7 +15,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 )
@@ -78,11 +78,11 @@ func (r rig) fullSyncReplica() {
 // reconnect changes a timeout of the tier, which makes the hosts open new connections.
 func (r rig) reconnect() {
 	settings := node.OfNode(r.Nodes[1].Node).Shared()
-	r.check(settings.Change(r.T.Context(), func() ([]shared.Entry, error) {
+	r.check(settings.Change(r.T.Context(), func() ([]settingstore.Entry, error) {
 		text, _ := settings.Get(backing.SettingName)
 		setting, err := backing.ParseSetting(text)
 		setting.Server.GetTimeout += time.Second
-		return []shared.Entry{{Name: backing.SettingName, Value: setting.Text()}}, err
+		return []settingstore.Entry{{Name: backing.SettingName, Value: setting.Text()}}, err
 	}))
 	time.Sleep(time.Second)
 }

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/view"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/eviction"
 )
 
@@ -27,7 +27,7 @@ import (
 // primary, which happens only if there are just ephemeral hosts. After it has left, the next
 // primary withdraws its flags.
 
-// A publishedFlag is the JSON value of a shared setting whose name begins with shared.FlagPrefix.
+// A publishedFlag is the JSON value of a shared setting whose name begins with settingstore.FlagPrefix.
 type publishedFlag struct {
 	cache.Setting
 	Host      view.HostID `json:"host"`
@@ -36,8 +36,8 @@ type publishedFlag struct {
 
 // An Eviction publishes one host's eviction flags, and determines which settings are in force.
 type Eviction struct {
-	Process *local.Process
-	Shared  *shared.Store
+	Process *nodeenv.Process
+	Shared  *settingstore.Store
 	Changed func() // called when this host's own flags may have started or stopped applying
 
 	// reconciled is true once this host has published the flags that it may publish. Published
@@ -48,7 +48,7 @@ type Eviction struct {
 
 func (p *Eviction) publishedFlags() map[string]publishedFlag {
 	flags := map[string]publishedFlag{}
-	for name, text := range p.Shared.All(shared.FlagPrefix) {
+	for name, text := range p.Shared.All(settingstore.FlagPrefix) {
 		var f publishedFlag
 		if err := json.Unmarshal([]byte(text), &f); err == nil {
 			flags[name] = f
@@ -74,8 +74,8 @@ func (p *Eviction) Settings() map[string]cache.Setting {
 			all[name] = own
 		}
 	}
-	for name, value := range p.Shared.All(shared.ConfigPrefix) {
-		all[name] = cache.Setting{Value: value, Where: shared.Source}
+	for name, value := range p.Shared.All(settingstore.ConfigPrefix) {
+		all[name] = cache.Setting{Value: value, Where: settingstore.Source}
 	}
 	maps.DeleteFunc(all, func(name string, _ cache.Setting) bool { return !eviction.IsSetting(name) })
 	return all
@@ -110,9 +110,9 @@ func (p *Eviction) PublishFlags(ctx context.Context, o *replication.Replicator) 
 
 func (p *Eviction) reconcileFlags(ctx context.Context, o *replication.Replicator) error {
 	if len(p.flagChanges(o)) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
+		ctx, cancel := context.WithTimeout(ctx, settingstore.ChangeTimeout)
 		defer cancel()
-		err := p.Shared.Change(ctx, func() ([]shared.Entry, error) { return p.flagChanges(o), nil })
+		err := p.Shared.Change(ctx, func() ([]settingstore.Entry, error) { return p.flagChanges(o), nil })
 		if err != nil {
 			return err
 		}
@@ -129,7 +129,7 @@ func (p *Eviction) noteFlagsReconciled(passive bool) {
 }
 
 // flagChanges returns the entries that this host has to publish or unset.
-func (p *Eviction) flagChanges(o *replication.Replicator) (entries []shared.Entry) {
+func (p *Eviction) flagChanges(o *replication.Replicator) (entries []settingstore.Entry) {
 	v, primary, published := o.View(), o.IsActivePrimary(), p.publishedFlags()
 	self := v.Host(o.Self())
 	// Unset the flags that this host no longer has and, on the primary, the flags of ephemeral
@@ -142,7 +142,7 @@ func (p *Eviction) flagChanges(o *replication.Replicator) (entries []shared.Entr
 			delete(published, name)
 		}
 		if (withdrawn || abandoned) && !has {
-			entries = append(entries, shared.Entry{Name: shared.FlagPrefix + name, Unset: true})
+			entries = append(entries, settingstore.Entry{Name: settingstore.FlagPrefix + name, Unset: true})
 		}
 	}
 	// Publish this host's flags. The primary overrides any published value. Another host updates
@@ -153,7 +153,7 @@ func (p *Eviction) flagChanges(o *replication.Replicator) (entries []shared.Entr
 		if eviction.IsSetting(name) && counts && (!exists || own.Value != f.Value) {
 			own.Where += " on " + p.Process.Host
 			text, _ := json.Marshal(publishedFlag{own, self.ID, self.Ephemeral}) // strings and numbers cannot fail
-			entries = append(entries, shared.Entry{Name: shared.FlagPrefix + name, Value: string(text)})
+			entries = append(entries, settingstore.Entry{Name: settingstore.FlagPrefix + name, Value: string(text)})
 		}
 	}
 	return entries

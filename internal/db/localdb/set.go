@@ -21,7 +21,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/endpoints"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/journal"
@@ -32,7 +32,7 @@ import (
 // A Set is this host's replica of all databases. It implements replication.Copy.
 type Set struct {
 	Owner      Owner
-	Process    *local.Process
+	Process    *nodeenv.Process
 	Net        *endpoints.Endpoint     // nil on a node without databases
 	Replicator *replication.Replicator // nil on a node without databases
 	Files      *persist.Store          // nil unless a database has Persist set

@@ -17,8 +17,8 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/cluster/secret"
 )
 
@@ -91,7 +91,7 @@ func (f *foundingState) acceptGrant(m *membership) {
 func (reg *Registry) dropOwnView() error {
 	err := reg.Process.FS.Remove(filepath.Join(reg.Process.DataDir(), ViewFile))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+		return fmt.Errorf("%w: %w", nodeenv.ErrStateDir, err)
 	}
 	return nil
 }

@@ -24,8 +24,8 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/endpoints"
-	"lateral/internal/cluster/local"
-	"lateral/internal/db/shared"
+	"lateral/internal/cluster/nodeenv"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
@@ -83,7 +83,7 @@ func (reg *Registry) Lineage() archive.Lineage {
 // A Registry records which cluster the data directory belongs to, and whether it has the right to
 // found one.
 type Registry struct {
-	Process    *local.Process
+	Process    *nodeenv.Process
 	membership membership // the record as it was at startup
 	Recorder   membershipRecorder
 	Founding   foundingState
@@ -123,7 +123,7 @@ func isInvited(c *ccf.Lateral) bool {
 // start empty, only because it has been invited to another cluster.
 func WouldReplaceDataDir(config *ccf.Config, dataDir string) bool {
 	c := firstEndpointOf(config)
-	if c == nil || !isInvited(c) || !local.Persists(config) {
+	if c == nil || !isInvited(c) || !nodeenv.Persists(config) {
 		return false
 	}
 	was, err := readMembership(vfs.OS{}, filepath.Join(dataDir, membershipFile))
@@ -178,7 +178,7 @@ func (reg *Registry) ClaimDataDir() error {
 			return err
 		}
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+		return fmt.Errorf("%w: %w", nodeenv.ErrStateDir, err)
 	case err != nil:
 		reg.Process.Log.Warn("it is unknown which cluster the data belongs to; it is used", "file", path, "error", err)
 	case was.Reset, was.Removed && was.Cluster != reg.membership.Cluster:
@@ -233,13 +233,13 @@ func (reg *Registry) recordClaim() {
 // cluster's keys.
 func (reg *Registry) setDataDirAside() error {
 	if err := reg.stageProposals(); err != nil {
-		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+		return fmt.Errorf("%w: %w", nodeenv.ErrStateDir, err)
 	}
 	reg.Process.UnlockDataDir()
 	reg.Process.DataLock = nil
 	aside := reg.Process.DataDir() + archive.JoinSuffix + reg.Process.Wall().UTC().Format(archive.JoinTimeLayout)
 	if err := reg.Process.FS.Rename(reg.Process.DataDir(), aside); err != nil {
-		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+		return fmt.Errorf("%w: %w", nodeenv.ErrStateDir, err)
 	}
 	reg.DropFlushes(aside)
 	reg.forgetSQLPasswords()
@@ -397,7 +397,7 @@ func (reg *Registry) stageProposals() error {
 	if len(entries) == 0 {
 		return nil
 	}
-	return vfs.ReplaceFile(reg.Process.FS, reg.proposalsFile(), shared.ProposalFile(witnessadmin.WithoutWitness(entries)))
+	return vfs.ReplaceFile(reg.Process.FS, reg.proposalsFile(), settingstore.ProposalFile(witnessadmin.WithoutWitness(entries)))
 }
 
 // takeProposals moves the settings in proposalsFile, if it exists, into the new data directory.
@@ -413,7 +413,7 @@ func (reg *Registry) takeProposals() error {
 		err = reg.Process.FS.Remove(reg.proposalsFile())
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", local.ErrStateDir, err)
+		return fmt.Errorf("%w: %w", nodeenv.ErrStateDir, err)
 	}
 	return nil
 }
@@ -423,7 +423,7 @@ const SharedFile = "settings"
 
 // ReadShared returns the shared settings stored in a data directory. A missing file means no
 // settings.
-func ReadShared(files vfs.FS, dataDir string) ([]shared.Entry, error) {
+func ReadShared(files vfs.FS, dataDir string) ([]settingstore.Entry, error) {
 	file, err := vfs.ReadFile(files, filepath.Join(dataDir, SharedFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -431,7 +431,7 @@ func ReadShared(files vfs.FS, dataDir string) ([]shared.Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	return shared.DecodeFile(file)
+	return settingstore.DecodeFile(file)
 }
 
 // DropFlushes deletes the copies of flushed databases that dataDir retains. It is meant for a

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/local"
-	"lateral/internal/db/shared"
+	"lateral/internal/cluster/nodeenv"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/vfs"
 )
 
@@ -38,7 +38,7 @@ func claim(t *testing.T, fsys vfs.FS, stateDir, lines string) (string, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &local.Process{Service: "lateral", CCF: config, StateDir: stateDir, FS: fsys, Wall: time.Now, Log: slog.New(slog.DiscardHandler)}
+	p := &nodeenv.Process{Service: "lateral", CCF: config, StateDir: stateDir, FS: fsys, Wall: time.Now, Log: slog.New(slog.DiscardHandler)}
 	if err := p.LockDataDir(); err != nil {
 		t.Fatal(err)
 	}
@@ -48,14 +48,14 @@ func claim(t *testing.T, fsys vfs.FS, stateDir, lines string) (string, error) {
 
 func TestPasswordOutlastsAFailedStartAfterJoin(t *testing.T) {
 	const joined = "ClusterName=shop\nInvitedBy=127.0.0.9:1\n"
-	want := []shared.Entry{{Name: shared.Password, Value: "resetpass #1"}}
+	want := []settingstore.Entry{{Name: settingstore.Password, Value: "resetpass #1"}}
 	for renames := range 3 {
 		stateDir := t.TempDir()
 		dir, err := claim(t, vfs.OS{}, stateDir, "Standalone=true\n")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, SharedFile), shared.ProposalFile(want), 0o600); err != nil {
+		if err := os.WriteFile(filepath.Join(dir, SharedFile), settingstore.ProposalFile(want), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := claim(t, &failingDisk{renames: renames}, stateDir, joined); err == nil {

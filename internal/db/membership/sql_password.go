@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
@@ -44,7 +44,7 @@ func stripSettingsFile(files vfs.FS, path string) error {
 	if err != nil {
 		return err
 	}
-	stripped, err := shared.StripFile(file, witnessadmin.WithoutURL)
+	stripped, err := settingstore.StripFile(file, witnessadmin.WithoutURL)
 	if err != nil || bytes.Equal(stripped, file) {
 		return err
 	}

@@ -20,7 +20,7 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/storage/vfs"
 )
 
@@ -37,7 +37,7 @@ const (
 
 // Config connects an Importer to its node.
 type Config struct {
-	Process *local.Process
+	Process *nodeenv.Process
 	// Ask sends a question to all linked nodes, which pass it to Importer.Answer.
 	Ask func(ctx context.Context, question string) (answers []string, silent int)
 	// Primary returns the name of the databases' primary, or "", and whether that is this host.
@@ -85,7 +85,7 @@ func Open(c Config) (*Importer, error) {
 		r := &region{settings: &p.CCF.Regions[i], why: "the hosts are comparing their files"}
 		name := r.settings.Name
 		if err := im.read(r); err != nil {
-			return nil, fmt.Errorf("%w: region %s: %w", local.ErrStateDir, name, err)
+			return nil, fmt.Errorf("%w: region %s: %w", nodeenv.ErrStateDir, name, err)
 		}
 		if r.settings.Exact {
 			im.regions[name] = r
@@ -102,7 +102,7 @@ func (im *Importer) read(r *region) error {
 	if p.StateDir == "" {
 		return nil
 	}
-	r.dir = filepath.Join(p.DataDir(), "exact", local.FileName(r.settings.Name))
+	r.dir = filepath.Join(p.DataDir(), "exact", nodeenv.FileName(r.settings.Name))
 	hasProgress, err := readJSON(p.FS, filepath.Join(r.dir, progressFile), &r.progress)
 	if r.saved = r.Stage; err != nil || r.Stage == stageDone {
 		return err

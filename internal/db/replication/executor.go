@@ -62,9 +62,9 @@ const (
 	Batches                    // writes of an import
 	emptyWrites                // a group without changes; see Calls.Barrier
 	comparison                 // compares the hosts' data; the payload is the name of a region
-	Settings                   // the lock of the shared settings; see package shared
+	Settings                   // the lock of the shared settings; see package settingstore
 	Tiers                      // requests about the backing tier; see package backing
-	Guard                      // predicts what a step would destroy, and saves those keys; see package guard
+	Guard                      // predicts what a step would destroy, and saves those keys; see package keyloss
 	services
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/persist"
@@ -98,7 +98,7 @@ func (x Export) find() (*Import, error) {
 	for region := range x.Numbers {
 		c.Regions = append(c.Regions, ccf.Region{Name: region})
 	}
-	im := &Import{process: &local.Process{CCF: c, Service: service, StateDir: filepath.Dir(dir), FS: x.FS}, hasFiles: true}
+	im := &Import{process: &nodeenv.Process{CCF: c, Service: service, StateDir: filepath.Dir(dir), FS: x.FS}, hasFiles: true}
 	im.isDatabase = func(region string) bool {
 		_, ok := x.numberOf(region)
 		return ok

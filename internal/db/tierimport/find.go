@@ -16,7 +16,7 @@ import (
 
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/storage/disk"
 	"lateral/internal/storage/persist"
 	"lateral/internal/transfer/archive/flushed"
@@ -64,8 +64,8 @@ func (t *tier) readMarker() (*marker, error) {
 // Find returns the import of the tiers that the node's databases have, or nil if they have none. It
 // uses the fields CCF, Service, StateDir and FS of p, and changes no file. If mayBeRunning is set, an
 // earlier release may be using the files. The caller must close the result.
-func Find(p *local.Process, mayBeRunning bool) (*Import, error) {
-	im := &Import{process: p, hasFiles: p.StateDir != "" && local.Persists(p.CCF)}
+func Find(p *nodeenv.Process, mayBeRunning bool) (*Import, error) {
+	im := &Import{process: p, hasFiles: p.StateDir != "" && nodeenv.Persists(p.CCF)}
 	im.isDatabase = func(region string) bool {
 		settings, _ := p.CCF.Region(region)
 		return settings.Mode == ccf.ModeOrdered && !settings.Exact
@@ -129,7 +129,7 @@ func rootsOf(c *ccf.Config) (roots []root) {
 
 // openTiers opens the directories under a root that belong to regions which are databases now.
 func (im *Import) openTiers(r root, mayBeRunning bool) error {
-	c, dir := im.process.CCF, filepath.Join(r.Path, local.FileName(im.process.Service))
+	c, dir := im.process.CCF, filepath.Join(r.Path, nodeenv.FileName(im.process.Service))
 	// A DiskPath that is missing or is no directory has never held a tier.
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrPermission) {
@@ -138,7 +138,7 @@ func (im *Import) openTiers(r root, mayBeRunning bool) error {
 	for _, entry := range entries {
 		name, _ := url.QueryUnescape(entry.Name())
 		// A long name is truncated, and only the configuration has all of it.
-		if i := slices.IndexFunc(c.Regions, func(g ccf.Region) bool { return local.FileName(g.Name) == entry.Name() }); i >= 0 {
+		if i := slices.IndexFunc(c.Regions, func(g ccf.Region) bool { return nodeenv.FileName(g.Name) == entry.Name() }); i >= 0 {
 			name = c.Regions[i].Name
 		}
 		if !entry.IsDir() || !im.isDatabase(name) {

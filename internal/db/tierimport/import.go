@@ -12,7 +12,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/store"
 	"lateral/internal/storage/vfs"
@@ -20,7 +20,7 @@ import (
 
 // An Import loads the tiers of one node. It is not safe for concurrent use.
 type Import struct {
-	process    *local.Process
+	process    *nodeenv.Process
 	hasFiles   bool // the node keeps data files
 	isDatabase func(region string) bool
 	tiers      []*tier

@@ -23,12 +23,12 @@ import (
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/arbiter"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 )
 
 // Config connects an Admin with its node.
 type Config struct {
-	Shared     *shared.Store
+	Shared     *settingstore.Store
 	Replicator *replication.Replicator
 	Mesh       *mesh.Mesh
 	Log        *slog.Logger
@@ -55,14 +55,14 @@ type Admin struct {
 func New(ctx context.Context, c Config) *Admin {
 	a := &Admin{config: c, open: openerOf(ctx), requests: mesh.NewRequests[stepResult](c.Mesh)}
 	a.handleFrames()
-	c.Shared.SetSecrets(shared.Secrets{Strip: WithoutURL, AreNeeded: a.needsURL})
+	c.Shared.SetSecrets(settingstore.Secrets{Strip: WithoutURL, AreNeeded: a.needsURL})
 	return a
 }
 
 // Follow applies the stored setting, and from then on each change. It must be called between Replicator.Open and
 // Replicator.Start.
 func (a *Admin) Follow() {
-	a.config.Shared.Watch(func(shared.Change) { a.apply() })
+	a.config.Shared.Watch(func(settingstore.Change) { a.apply() })
 }
 
 // apply gives the replicator the store of the current setting. It does not block.
@@ -160,13 +160,13 @@ func (a *Admin) Set(ctx context.Context, url string, acceptsHost bool) error {
 	if acceptsHost {
 		next.AcceptedHost = found.OnHost
 	}
-	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, settingstore.ChangeTimeout)
 	defer cancel()
-	err = a.config.Shared.Change(ctx, func() ([]shared.Entry, error) {
+	err = a.config.Shared.Change(ctx, func() ([]settingstore.Entry, error) {
 		if old, _ := Stored(a.config.Shared); old.Server == next.Server {
 			next.Row, next.AcceptedHost = old.Row, cmp.Or(next.AcceptedHost, old.AcceptedHost)
 		}
-		return []shared.Entry{next.entry()}, nil
+		return []settingstore.Entry{next.entry()}, nil
 	})
 	if err == nil {
 		a.awaitReady(ctx)
@@ -258,13 +258,13 @@ func (a *Admin) TurnOff(ctx context.Context) error {
 	if _, isOn := Stored(a.config.Shared); isOn && a.config.Replicator.Status().Obstacle != "" {
 		return errors.New("nothing was changed: this host has no primary; start the other host, or run lateral takeover if it is gone for good")
 	}
-	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, settingstore.ChangeTimeout)
 	defer cancel()
-	return a.config.Shared.Change(ctx, func() ([]shared.Entry, error) {
+	return a.config.Shared.Change(ctx, func() ([]settingstore.Entry, error) {
 		if _, isOn := Stored(a.config.Shared); !isOn {
 			return nil, nil
 		}
-		return []shared.Entry{{Name: witnessEntry, Unset: true}}, nil
+		return []settingstore.Entry{{Name: witnessEntry, Unset: true}}, nil
 	})
 }
 
@@ -286,7 +286,7 @@ type Setting struct {
 }
 
 // Stored returns the setting, and whether the cluster has a SQL witness.
-func Stored(settings *shared.Store) (s Setting, isOn bool) {
+func Stored(settings *settingstore.Store) (s Setting, isOn bool) {
 	text, isOn := settings.Get(witnessEntry)
 	if isOn {
 		json.Unmarshal([]byte(text), &s) // an unreadable entry has no URL, which the status then reports
@@ -295,14 +295,14 @@ func Stored(settings *shared.Store) (s Setting, isOn bool) {
 }
 
 // entry returns the shared entry that stores s.
-func (s Setting) entry() shared.Entry {
+func (s Setting) entry() settingstore.Entry {
 	text, _ := json.Marshal(s) // strings cannot fail
-	return shared.Entry{Name: witnessEntry, Value: string(text)}
+	return settingstore.Entry{Name: witnessEntry, Value: string(text)}
 }
 
 // WithoutWitness returns the shared settings without the SQL witness. A host that leaves its cluster keeps these.
-func WithoutWitness(entries []shared.Entry) []shared.Entry {
-	return slices.DeleteFunc(slices.Clone(entries), func(e shared.Entry) bool { return e.Name == witnessEntry })
+func WithoutWitness(entries []settingstore.Entry) []settingstore.Entry {
+	return slices.DeleteFunc(slices.Clone(entries), func(e settingstore.Entry) bool { return e.Name == witnessEntry })
 }
 
 // A Store is a cluster's row on a SQL server. It must be comparable, and safe for concurrent use.
@@ -357,7 +357,7 @@ var errNoURL = errors.New("this host has not received the URL, which only hosts 
 //
 // The result keeps the version. It loses against the whole entry in every release, because equal versions are decided by
 // the greater value, and {"url" is greater than {"server".
-func WithoutURL(e shared.Entry) shared.Entry {
+func WithoutURL(e settingstore.Entry) settingstore.Entry {
 	if e.Name != witnessEntry || e.Unset {
 		return e
 	}

@@ -12,7 +12,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/health"
 	"lateral/internal/storage/vfs"
@@ -39,7 +39,7 @@ func (r rig) expectStoresPassword(host int, want bool) {
 	}
 }
 
-func (r rig) settings(host int) *shared.Store { return node.OfNode(r.Nodes[host].Node).Shared() }
+func (r rig) settings(host int) *settingstore.Store { return node.OfNode(r.Nodes[host].Node).Shared() }
 
 // thirdHosts lists the kinds of host that never connect to the SQL server.
 var thirdHosts = map[string]cluster.Options{

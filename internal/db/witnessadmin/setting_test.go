@@ -12,7 +12,7 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/arbiter"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
@@ -132,8 +132,8 @@ func TestLeavingHostKeepsItsSettingsWithoutTheWitness(t *testing.T) {
 		r.config(1, "set", "timeout", "900")
 		r.turnOn(1)
 		entries := node.OfNode(r.Nodes[2].Node).Shared().Entries()
-		kept := shared.New(shared.Config{Entries: witnessadmin.WithoutWitness(entries)})
-		if _, isOn := witnessadmin.Stored(kept); isOn || kept.All(shared.ConfigPrefix)["timeout"] != "900" {
+		kept := settingstore.New(settingstore.Config{Entries: witnessadmin.WithoutWitness(entries)})
+		if _, isOn := witnessadmin.Stored(kept); isOn || kept.All(settingstore.ConfigPrefix)["timeout"] != "900" {
 			t.Errorf("settings that a leaving host keeps = %v, want timeout 900 and no witness", kept.All(""))
 		}
 	})

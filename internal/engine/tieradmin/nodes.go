@@ -10,7 +10,7 @@ import (
 
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/backing"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 )
 
 // The servers listed in the tier's setting may all be down when a host starts. So the primary also
@@ -57,12 +57,12 @@ func (w tierWork) publishNodes(ctx context.Context) error {
 	if text, _ := w.t.Shared.Get(tierNodesSetting); text == string(next) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, settingstore.ChangeTimeout)
 	defer cancel()
 	if err := backing.SetOwner(ctx, w.state.client, nodes.Owner); err != nil {
 		return err
 	}
-	return w.t.Shared.Change(ctx, func() ([]shared.Entry, error) {
-		return []shared.Entry{{Name: tierNodesSetting, Value: string(next)}}, nil
+	return w.t.Shared.Change(ctx, func() ([]settingstore.Entry, error) {
+		return []settingstore.Entry{{Name: tierNodesSetting, Value: string(next)}}, nil
 	})
 }

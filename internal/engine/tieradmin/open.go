@@ -14,10 +14,10 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/tlsfiles"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/credentials"
 	"lateral/internal/storage/remote/masters"
@@ -83,7 +83,7 @@ func (t *Cluster) connectTier(server backing.Server) (_ *masters.Client, stop fu
 func (t *Cluster) backingConfig(server backing.Server) (masters.Config, *tlsfiles.Dialer, error) {
 	c, dialer, err := credentials.RemoteConfig(&server.Remote, server.CA)
 	c.Log = t.Process.Log
-	if simulated, ok := t.Process.Network.(local.TierNetwork); ok {
+	if simulated, ok := t.Process.Network.(nodeenv.TierNetwork); ok {
 		c.Dial = simulated.TierDialer()
 	}
 	if server.Password != "" {
@@ -139,10 +139,10 @@ func (t *Cluster) SetLoss(ctx context.Context, what string) error {
 	if what != "" {
 		t.Process.Log.Error("the tier has lost keys", "how", what)
 	}
-	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, settingstore.ChangeTimeout)
 	defer cancel()
-	return t.Shared.Change(ctx, func() ([]shared.Entry, error) {
-		return []shared.Entry{{Name: LossSetting, Value: what, Unset: what == ""}}, nil
+	return t.Shared.Change(ctx, func() ([]settingstore.Entry, error) {
+		return []settingstore.Entry{{Name: LossSetting, Value: what, Unset: what == ""}}, nil
 	})
 }
 

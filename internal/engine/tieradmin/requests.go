@@ -17,7 +17,7 @@ import (
 	"lateral/internal/db/backing"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/remote/masters"
 )
 
@@ -149,7 +149,7 @@ func (t *Cluster) awaitTier(ctx context.Context) *tierState {
 		select {
 		case <-state.replaced.Done():
 		case <-ctx.Done():
-		case <-time.After(shared.ChangeTimeout): // the caller then gets an outdated state, which publishTier rejects
+		case <-time.After(settingstore.ChangeTimeout): // the caller then gets an outdated state, which publishTier rejects
 		}
 	}
 	return t.state.Load()

@@ -16,11 +16,11 @@ import (
 	"time"
 
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/backing"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/remote/masters"
 )
 
@@ -30,9 +30,9 @@ import (
 
 // A Cluster manages the cluster's backing tier on one host.
 type Cluster struct {
-	Process   *local.Process
+	Process   *nodeenv.Process
 	Databases *localdb.Set
-	Shared    *shared.Store
+	Shared    *settingstore.Store
 	// Changed is called under the command lock after a new setting has been applied to the
 	// databases.
 	Changed func()
@@ -140,7 +140,7 @@ func (t *Cluster) wantedTier(last *tierState) (*tierState, error) {
 }
 
 // use applies the setting to the tier, and starts the tier if it is new.
-func (s *tierState) use(n *local.Process) {
+func (s *tierState) use(n *nodeenv.Process) {
 	n.Limiter.AllBacked.Store(s.Stage == backing.On && s.Regions == nil)
 	if s.tier == nil {
 		return

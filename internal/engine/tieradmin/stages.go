@@ -16,7 +16,7 @@ import (
 	"lateral/internal/db/backing"
 	"lateral/internal/db/localdb"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/remote/masters"
 	"lateral/internal/storage/store"
 )
@@ -105,14 +105,14 @@ func (w tierWork) step(ctx context.Context) error {
 func (t *Cluster) publishTier(ctx context.Context, from *tierState, next backing.Setting) error {
 	// Detach from the caller's context. Applying the new setting cancels that context, which would
 	// make a successful change look failed.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shared.ChangeTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settingstore.ChangeTimeout)
 	defer cancel()
 	defer context.AfterFunc(t.Process.Life, cancel)()
-	return t.Shared.Change(ctx, func() ([]shared.Entry, error) {
+	return t.Shared.Change(ctx, func() ([]settingstore.Entry, error) {
 		if text, _ := t.Shared.Get(backing.SettingName); text != from.text {
 			return nil, localdb.ErrTierChanged
 		}
-		return []shared.Entry{{Name: backing.SettingName, Value: next.Text()}}, nil
+		return []settingstore.Entry{{Name: backing.SettingName, Value: next.Text()}}, nil
 	})
 }
 
@@ -293,7 +293,7 @@ func (w tierWork) awaitDisks(ctx context.Context) {
 	if w.t.Databases.Files == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, settingstore.ChangeTimeout)
 	defer cancel()
 	others := 0
 	for _, h := range w.replicator.View().Hosts {

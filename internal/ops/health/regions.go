@@ -144,7 +144,7 @@ const (
 
 func findUnwritable(r *cache.RegionStatus, report func(Problem)) {
 	switch {
-	case strings.HasPrefix(r.Unwritable, "an interrupted import"): // see bulk.WhyMarked
+	case strings.HasPrefix(r.Unwritable, "an interrupted import"): // see bulkload.WhyMarked
 		report(Problem{Value: r.Unwritable,
 			Text: textfmt.Region(r.Region) + " refuses reads and writes, because an interrupted import or restore has loaded only some of its keys",
 			Why:  "every command on it fails with LOADING, even after a restart",

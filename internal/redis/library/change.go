@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/wire"
 )
 
@@ -28,7 +28,7 @@ func (r *Registry) Change(ctx context.Context, edit Edit) error {
 	done, err := r.confirmUnchanged(ctx, edit)
 	for !done {
 		err = r.changeUnderLock(ctx, edit)
-		done = !errors.Is(err, shared.ErrReservationLost) || ctx.Err() != nil
+		done = !errors.Is(err, settingstore.ErrReservationLost) || ctx.Err() != nil
 	}
 	return err
 }
@@ -47,7 +47,7 @@ func (r *Registry) confirmUnchanged(ctx context.Context, edit Edit) (done bool, 
 	if err == nil && r.replicated.Load() != before {
 		err = r.store.Replicate(ctx)
 		// Full disks may lack other settings, and still have the libraries.
-		if errors.Is(err, shared.ErrNotStored) && r.store.IsPersisted() && r.store.IsSaved(entryPrefix) {
+		if errors.Is(err, settingstore.ErrNotStored) && r.store.IsPersisted() && r.store.IsSaved(entryPrefix) {
 			err = nil
 		}
 		err = inDoubt(err)
@@ -63,7 +63,7 @@ func (r *Registry) confirmUnchanged(ctx context.Context, edit Edit) (done bool, 
 func (r *Registry) changeUnderLock(ctx context.Context, edit Edit) error {
 	var before, after *Set
 	applied := false
-	err := r.store.WithLockLikeKeys(ctx, func(l *shared.Lock) (err error) {
+	err := r.store.WithLockLikeKeys(ctx, func(l *settingstore.Lock) (err error) {
 		before = r.Current()
 		if after, err = edit(before); err != nil {
 			return err
@@ -77,7 +77,7 @@ func (r *Registry) changeUnderLock(ctx context.Context, edit Edit) error {
 		}
 		// The reservation may have waited for a failover, in which the lock was lost.
 		if r.Current() != before {
-			return shared.ErrReservationLost
+			return settingstore.ErrReservationLost
 		}
 		if after, err = edit(before); err == nil {
 			err = l.Put(ctx, Entries(before, after, l.Unsettled())...)
@@ -85,7 +85,7 @@ func (r *Registry) changeUnderLock(ctx context.Context, edit Edit) error {
 		applied = err == nil
 		return err
 	})
-	if errors.Is(err, shared.ErrUnconfirmed) {
+	if errors.Is(err, settingstore.ErrUnconfirmed) {
 		return inDoubt(err)
 	}
 	if err == nil || !applied {
@@ -93,7 +93,7 @@ func (r *Registry) changeUnderLock(ctx context.Context, edit Edit) error {
 	}
 	// The lock may have been lost in a failover, and another host may have made a conflicting change
 	// without seeing this one. Under a new lock, this host has received any such change.
-	return inDoubt(r.store.WithLockLikeKeys(ctx, func(*shared.Lock) error { return r.checkInForce(before, after) }))
+	return inDoubt(r.store.WithLockLikeKeys(ctx, func(*settingstore.Lock) error { return r.checkInForce(before, after) }))
 }
 
 // checkInForce returns an error unless calls reach the libraries that a change has added.
@@ -120,7 +120,7 @@ func inDoubt(cause error) error {
 
 // Reserve must precede the Put of a transaction, whose changes are not known in advance. It covers
 // the existing libraries, and those with the given names.
-func (r *Registry) Reserve(ctx context.Context, l *shared.Lock, added []string) error {
+func (r *Registry) Reserve(ctx context.Context, l *settingstore.Lock, added []string) error {
 	var names []string
 	for _, name := range added {
 		names = append(names, entryPrefix+name)
@@ -139,23 +139,23 @@ func (r *Registry) Reserve(ctx context.Context, l *shared.Lock, added []string) 
 // a library that this host has never seen.
 //
 // Unchanged code is also written if it has variables, because the load must reset them on the primary.
-func Entries(before, after *Set, unsettled []string) (entries []shared.Entry) {
+func Entries(before, after *Set, unsettled []string) (entries []settingstore.Entry) {
 	for _, lib := range before.All() {
 		if after.Library(lib.Name) == nil {
-			entries = append(entries, shared.Entry{Name: entryPrefix + lib.Name, Unset: true})
+			entries = append(entries, settingstore.Entry{Name: entryPrefix + lib.Name, Unset: true})
 		}
 	}
 	for _, entry := range unsettled {
 		name, isLibrary := strings.CutPrefix(entry, entryPrefix)
 		if isLibrary && after.flushed && before.Library(name) == nil && after.Library(name) == nil {
-			entries = append(entries, shared.Entry{Name: entry, Unset: true})
+			entries = append(entries, settingstore.Entry{Name: entry, Unset: true})
 		}
 	}
 	for _, lib := range after.All() {
 		old := before.Library(lib.Name)
 		isLoaded := old != lib
 		if isLoaded && (old == nil || old.encoded != lib.encoded || slices.Contains(unsettled, entryPrefix+lib.Name) || lib.hasVariables()) {
-			entries = append(entries, shared.Entry{Name: entryPrefix + lib.Name, Value: lib.encoded})
+			entries = append(entries, settingstore.Entry{Name: entryPrefix + lib.Name, Value: lib.encoded})
 		}
 	}
 	return entries

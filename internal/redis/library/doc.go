@@ -7,7 +7,7 @@
 //
 // # Storage
 //
-// Each library is one entry of the shared settings (package shared), and not a key. So no flush,
+// Each library is one entry of the shared settings (package settingstore), and not a key. So no flush,
 // eviction or tier can touch it, and light hosts have it too.
 //
 // A change is acknowledged when all in-sync replicas and light hosts have it in force, and the healthy

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/script"
 	"lateral/internal/redis/wire"
 )
@@ -150,11 +150,11 @@ func TestLimits(t *testing.T) {
 // If two hosts concurrently load libraries that define the same function name, the library with the higher version
 // wins, and the load of the other library fails.
 func TestNewerLibraryWinsAConflict(t *testing.T) {
-	store := shared.New(shared.Config{})
+	store := settingstore.New(settingstore.Config{})
 	r := NewRegistry(store, nil)
 	older, newer := mustLoad(t, "a", returning("f", 1)), mustLoad(t, "b", returning("F", 2))
-	store.Merge(shared.Change{Entries: []shared.Entry{{Name: "function/b", Value: newer.encoded, Version: 9}}})
-	store.Merge(shared.Change{Entries: []shared.Entry{{Name: "function/a", Value: older.encoded, Version: 8}}})
+	store.Merge(settingstore.Change{Entries: []settingstore.Entry{{Name: "function/b", Value: newer.encoded, Version: 9}}})
+	store.Merge(settingstore.Change{Entries: []settingstore.Entry{{Name: "function/a", Value: older.encoded, Version: 8}}})
 	if got := new(fakeHost).call(t, r.Current().Function("f"), true); got != ":2" {
 		t.Errorf("f returns %s, want :2", got)
 	}
@@ -173,15 +173,15 @@ func TestUnsentLoadLosesAgainstALaterChange(t *testing.T) {
 		return func(s *Set) (*Set, error) { return s.With(Replace, mustLoad(t, "app", returning("f", n))) }
 	}
 	for name, later := range map[string]Edit{"LOAD": load(2), "DELETE": func(s *Set) (*Set, error) { return s.Without("app") }} {
-		entries := []shared.Entry{{Name: "function/app", Value: mustLoad(t, "app", returning("f", 1)).encoded, Version: 1 << 60}}
-		survivor := shared.New(shared.Config{Entries: entries})
-		var crashed *shared.Store
+		entries := []settingstore.Entry{{Name: "function/app", Value: mustLoad(t, "app", returning("f", 1)).encoded, Version: 1 << 60}}
+		survivor := settingstore.New(settingstore.Config{Entries: entries})
+		var crashed *settingstore.Store
 		replicate := func(context.Context) error {
-			survivor.Merge(shared.Change{Entries: crashed.Entries()})
+			survivor.Merge(settingstore.Change{Entries: crashed.Entries()})
 			return nil
 		}
 		serve := func(_ context.Context, request []byte) ([]byte, error) { return crashed.Serve(request), nil }
-		crashed = shared.New(shared.Config{Entries: entries, Admit: replicate, Ask: serve})
+		crashed = settingstore.New(settingstore.Config{Entries: entries, Admit: replicate, Ask: serve})
 		if err := NewRegistry(crashed, nil).Change(t.Context(), load(9)); err != nil {
 			t.Fatal(err)
 		}

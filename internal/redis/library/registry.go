@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 )
 
 const entryPrefix = "function/"
@@ -17,7 +17,7 @@ type Registry struct {
 	// SlowCall is the call that is running on this host, once it has become slow. Otherwise it is nil.
 	SlowCall atomic.Pointer[Call]
 
-	store      *shared.Store
+	store      *settingstore.Store
 	checkHosts func() error
 	current    atomic.Pointer[Set]
 	// replicated is the latest set that this process knows to have reached all hosts.
@@ -33,7 +33,7 @@ type Call struct {
 
 // NewRegistry returns a Registry that follows the shared settings. checkHosts
 // returns an error if some host could not run a new library.
-func NewRegistry(store *shared.Store, checkHosts func() error) *Registry {
+func NewRegistry(store *settingstore.Store, checkHosts func() error) *Registry {
 	r := &Registry{store: store, checkHosts: checkHosts}
 	r.current.Store(new(Set))
 	store.Watch(r.follow)
@@ -41,8 +41,8 @@ func NewRegistry(store *shared.Store, checkHosts func() error) *Registry {
 }
 
 // SourcesIn returns the sources of the libraries among the entries of a settings file.
-func SourcesIn(entries []shared.Entry) []string {
-	return NewRegistry(shared.New(shared.Config{Entries: entries}), nil).Current().Sources()
+func SourcesIn(entries []settingstore.Entry) []string {
+	return NewRegistry(settingstore.New(settingstore.Config{Entries: entries}), nil).Current().Sources()
 }
 
 // Current returns the libraries in force. It takes no lock. A nil Registry has no libraries.
@@ -56,7 +56,7 @@ func (r *Registry) Current() *Set {
 // CheckHosts returns an error if some host could not run a new library.
 func (r *Registry) CheckHosts() error { return r.checkHosts() }
 
-func (r *Registry) follow(change shared.Change) {
+func (r *Registry) follow(change settingstore.Change) {
 	var next map[string]*Library
 	for _, e := range change.Entries {
 		name, isLibrary := strings.CutPrefix(e.Name, entryPrefix)

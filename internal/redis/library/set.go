@@ -9,14 +9,14 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/wire"
 )
 
 // The limits of all libraries together.
 const (
-	MaxBytes     = shared.MaxBytes / 2 // leaves half of the shared settings for users
-	maxLibraries = 1000                // each change indexes all libraries again
+	MaxBytes     = settingstore.MaxBytes / 2 // leaves half of the shared settings for users
+	maxLibraries = 1000                      // each change indexes all libraries again
 )
 
 var errFull = wire.OverLimit("function libraries are limited to %d, with %d MiB in total; FUNCTION DELETE removes one", maxLibraries, MaxBytes>>20)

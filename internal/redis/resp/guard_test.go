@@ -18,7 +18,7 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/db/backing"
-	"lateral/internal/redis/guard"
+	"lateral/internal/redis/keyloss"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/transfer/backup"
@@ -90,7 +90,7 @@ func TestSavedPrefixIsListed(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		storeSessions(c)
 		conn := recallOn(c, 2).Conn
-		request, _ := json.Marshal(guard.Request{Removal: &guard.Removal{Region: "RespDB0", Prefix: []byte("session:19")}, Save: true})
+		request, _ := json.Marshal(keyloss.Request{Removal: &keyloss.Removal{Region: "RespDB0", Prefix: []byte("session:19")}, Save: true})
 		if _, err := conn.Do("LATERAL.GUARD", string(request)); err != nil {
 			t.Fatal(err)
 		}
@@ -101,9 +101,9 @@ func TestSavedPrefixIsListed(t *testing.T) {
 }
 
 // guardPrefixOn asks a host to save the keys of database 0 that start with prefix.
-func guardPrefixOn(c *cluster.Cluster, host int, prefix string) (outcome guard.Outcome) {
+func guardPrefixOn(c *cluster.Cluster, host int, prefix string) (outcome keyloss.Outcome) {
 	c.T.Helper()
-	request, _ := json.Marshal(guard.Request{Removal: &guard.Removal{Region: "RespDB0", Prefix: []byte(prefix)}, Save: true})
+	request, _ := json.Marshal(keyloss.Request{Removal: &keyloss.Removal{Region: "RespDB0", Prefix: []byte(prefix)}, Save: true})
 	reply, err := recallOn(c, host).Conn.Do("LATERAL.GUARD", string(request))
 	if err == nil {
 		err = json.Unmarshal([]byte(reply.Text), &outcome)

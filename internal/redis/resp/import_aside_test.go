@@ -19,7 +19,7 @@ import (
 	"lateral/internal/storage/journal"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/restore"
@@ -124,7 +124,7 @@ func TestImportIsAtomicUnderFaults(t *testing.T) {
 					importing.Wait()
 					acknowledged := stopWriting()
 					delayLinks(c, 0)
-					time.Sleep(bulk.LeaseTime + time.Second)
+					time.Sleep(bulkload.LeaseTime + time.Second)
 
 					outcome := wholeGeneration(c)
 					outcomes[outcome]++

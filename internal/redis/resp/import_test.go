@@ -24,7 +24,7 @@ import (
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/restore"
@@ -244,7 +244,7 @@ func TestImportInPlaceOutlastsItsCommand(t *testing.T) {
 		"restart of the other": func(c *cluster.Cluster, _ *importRun) { c.Kill(1); c.Start(1) },
 		"cut": func(c *cluster.Cluster, _ *importRun) {
 			c.Isolate(1)
-			time.Sleep(bulk.LeaseTime / 3)
+			time.Sleep(bulkload.LeaseTime / 3)
 			c.Heal()
 		},
 	} {
@@ -256,9 +256,9 @@ func TestImportInPlaceOutlastsItsCommand(t *testing.T) {
 				r.midway = func() { fault(c, r) }
 				r.load(c, generation("new"))
 				// The load takes two round trips for each small piece, and their number varies.
-				time.Sleep(3 * bulk.LeaseTime)
+				time.Sleep(3 * bulkload.LeaseTime)
 				for waits := 0; waits < 10 && seenIn(c.Client(c.Running()[0]), 0) == "-LOADING"; waits++ {
-					time.Sleep(bulk.LeaseTime)
+					time.Sleep(bulkload.LeaseTime)
 				}
 				time.Sleep(time.Second) // the hosts resume one after the other
 				expectGeneration(c, "new")
@@ -292,7 +292,7 @@ func TestCrashDuringAnImportInPlace(t *testing.T) {
 				if result, err := r.load(c, generation("new")); err == nil || !result.Changed {
 					c.T.Fatalf("import = %+v, %v; want an error and Changed", result, err)
 				}
-				time.Sleep(2 * bulk.LeaseTime)
+				time.Sleep(2 * bulkload.LeaseTime)
 				expectGeneration(c, "-LOADING")
 				c.Kill(1)
 				c.Start(1)
@@ -474,7 +474,7 @@ func TestImportThatIsInterruptedEarlyChangesNothing(t *testing.T) {
 				c.T.Errorf("import = %+v, %v; want an error and no change", result, err)
 			}
 			other.Release()
-			time.Sleep(bulk.LeaseTime)
+			time.Sleep(bulkload.LeaseTime)
 			expectGeneration(c, "old")
 		})
 	}

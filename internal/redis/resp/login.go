@@ -15,7 +15,7 @@ import (
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp/users"
@@ -61,7 +61,7 @@ func (s *Server) SetPasswords(p Passwords) { s.host.Users.SetPasswords(p) }
 
 // DefaultUser returns the default user that a Server with these logins and shared settings would
 // have. It is for a host whose Server has not started, or that runs none.
-func DefaultUser(own Logins, settings *shared.Store) *acl.User {
+func DefaultUser(own Logins, settings *settingstore.Store) *acl.User {
 	return users.New(own, builtIn(), settings, nil, slog.New(slog.DiscardHandler)).Named(acl.Default)
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"lateral/internal/cluster/mesh/bus"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
@@ -130,7 +130,7 @@ func (c *clientAccess) unblockIfDenied() {
 }
 
 // followUsers applies a change of the shared settings to the users, and enforces the new rules on connected clients.
-func (s *Server) followUsers(change shared.Change) {
+func (s *Server) followUsers(change settingstore.Change) {
 	changed, outdated := s.host.Users.Follow(change)
 	if changed {
 		s.logOutStale(outdated)

@@ -14,7 +14,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/forward/redis"
@@ -281,7 +281,7 @@ func (s *Server) Snapshot(ctx context.Context) (*backup.Snapshot, error) {
 }
 
 // StoredSettings returns the settings stored in the cluster, in the form that CONFIG GET shows.
-func StoredSettings(store *shared.Store) map[string]string { return admin.StoredSettings(store) }
+func StoredSettings(store *settingstore.Store) map[string]string { return admin.StoredSettings(store) }
 
 // allClients returns the clients, in no order.
 func (s *Server) allClients() []*client {

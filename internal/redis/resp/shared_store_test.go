@@ -10,16 +10,16 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/testutil/cluster"
 )
 
-func sharedStoreOf(c *cluster.Cluster, host int) *shared.Store {
+func sharedStoreOf(c *cluster.Cluster, host int) *settingstore.Store {
 	return node.OfNode(c.Nodes[host].Node).Shared()
 }
 
-func setShared(c *cluster.Cluster, host int, e shared.Entry) error {
-	return sharedStoreOf(c, host).Change(context.Background(), func() ([]shared.Entry, error) { return []shared.Entry{e}, nil })
+func setShared(c *cluster.Cluster, host int, e settingstore.Entry) error {
+	return sharedStoreOf(c, host).Change(context.Background(), func() ([]settingstore.Entry, error) { return []settingstore.Entry{e}, nil })
 }
 
 func expectShared(t *testing.T, c *cluster.Cluster, want string, hosts ...int) {
@@ -33,7 +33,7 @@ func expectShared(t *testing.T, c *cluster.Cluster, want string, hosts ...int) {
 
 func TestSettingsAreKeptAndInherited(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		if err := setShared(c, 2, shared.Entry{Name: "name", Value: "\xffone"}); err != nil {
+		if err := setShared(c, 2, settingstore.Entry{Name: "name", Value: "\xffone"}); err != nil {
 			t.Error(err)
 		}
 		expectShared(t, c, "\xffone", 1, 2)
@@ -44,7 +44,7 @@ func TestSettingsAreKeptAndInherited(t *testing.T) {
 		c.Boot(3)
 		expectShared(t, c, "\xffone", 3)
 		c.Stop(3)
-		if err := setShared(c, c.AwaitPrimary(), shared.Entry{Name: "name", Unset: true}); err != nil {
+		if err := setShared(c, c.AwaitPrimary(), settingstore.Entry{Name: "name", Unset: true}); err != nil {
 			t.Error(err)
 		}
 		c.Boot(3)
@@ -57,12 +57,12 @@ func TestSetWaitsForAllCurrentHostsAndNeedsAPrimary(t *testing.T) {
 		c.Partition(2, 3)
 		c.Delay(1, 3, 100*time.Millisecond)
 		time.Sleep(7 * time.Second)
-		if err := setShared(c, 2, shared.Entry{Name: "name", Value: "one"}); err != nil {
+		if err := setShared(c, 2, settingstore.Entry{Name: "name", Value: "one"}); err != nil {
 			t.Error(err)
 		}
 		expectShared(t, c, "one", 1, 2, 3)
 		c.Isolate(2)
-		if err := setShared(c, 2, shared.Entry{Name: "name", Value: "two"}); err == nil {
+		if err := setShared(c, 2, settingstore.Entry{Name: "name", Value: "two"}); err == nil {
 			t.Error("an isolated host has changed a setting")
 		}
 		expectShared(t, c, "one", 1, 2, 3)

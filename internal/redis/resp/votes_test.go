@@ -18,7 +18,7 @@ import (
 	"lateral"
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
@@ -155,7 +155,7 @@ func TestOutdatedPrimaryWithoutWritesStepsDown(t *testing.T) {
 		c.Client(1).Run(slices.Repeat([]string{"INCR orders"}, 994)...)
 		c.Stop(2)
 		c.Stop(1)
-		list := filepath.Join(local.DataDir("/state", service), "view.json")
+		list := filepath.Join(nodeenv.DataDir("/state", service), "view.json")
 		text, err := vfs.ReadFile(c.Disks[1].Mount(), list)
 		err = errors.Join(err, vfs.ReplaceFile(old.Mount(), list, text))
 		if err != nil {

@@ -15,7 +15,7 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/clock"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/disk"
 	"lateral/internal/storage/snapshots"
@@ -42,7 +42,7 @@ type Disk struct {
 func (m *Region) OpenDisk(a *ccf.Auxiliary, s *region.Settings, mode coherence.Mode, swap bool) *Disk {
 	n, c := m.Process, a.Disk
 	return &Disk{name: a.Name, c: c, swap: swap,
-		Disk: disk.Open(disk.Config{Dir: filepath.Join(c.Path, local.FileName(n.Service), local.FileName(s.Name)), Region: s.Name,
+		Disk: disk.Open(disk.Config{Dir: filepath.Join(c.Path, nodeenv.FileName(n.Service), nodeenv.FileName(s.Name)), Region: s.Name,
 			Trust: trustLevel(c, mode), ByStamp: mode.Replicated(), Retention: s.TierRetention(),
 			MaxElements: c.MaxElements, MaxBytes: c.MaxBytes, MaxQueued: c.MaxPurgatorySize,
 			CompactAtRemovals: c.OptimizeAtRemoveCount, CompactOnClose: c.OptimizeOnShutdown, Clear: c.ClearDiskOnStartup,
@@ -185,7 +185,7 @@ const closeTime = 15 * time.Second
 // FlushAndCloseDisks writes the regions' memory to their disks at shutdown, and closes the disks. A writer
 // can hang in a system call that cannot be interrupted, so disks that exceed their time limit are
 // abandoned.
-func FlushAndCloseDisks(n *local.Process, regions []*Region) {
+func FlushAndCloseDisks(n *nodeenv.Process, regions []*Region) {
 	var disks []*Disk
 	var limit time.Duration
 	for _, m := range regions {

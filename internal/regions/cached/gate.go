@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/supervisor"
 )
 
@@ -15,7 +15,7 @@ import (
 // because it is empty until it has loaded the data of its peers. A database passes its gate once, after
 // its host has looked for peers.
 type Gate struct {
-	Process   *local.Process
+	Process   *nodeenv.Process
 	Endpoints []*Peers // not empty unless the region is local
 	// WhyPartitioned explains why a recently started node may be partitioned from its cluster, or returns "".
 	WhyPartitioned func() string

@@ -9,8 +9,8 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/converge"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/loads"
 )
@@ -21,7 +21,7 @@ type Region struct {
 	// These fields do not change once the region is open.
 	Region    *region.Region
 	Owner     Owner
-	Process   *local.Process
+	Process   *nodeenv.Process
 	Endpoints []*Peers // not empty unless the region is local
 	FromFiles bool     // memory is restored from the state directory
 	Attr      *cache.Attributes

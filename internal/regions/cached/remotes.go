@@ -14,7 +14,7 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
 	"lateral/internal/cluster/clock"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/remote"
 	"lateral/internal/storage/remote/credentials"
@@ -36,7 +36,7 @@ type regionTier struct {
 
 // OpenRemotes adds a RemoteServer to servers for each remote tier in the ccf file, loads its
 // credentials, and starts connecting.
-func OpenRemotes(n *local.Process, servers map[string]*RemoteServer) error {
+func OpenRemotes(n *nodeenv.Process, servers map[string]*RemoteServer) error {
 	for _, a := range n.CCF.Auxiliaries {
 		if a.Remote == nil || len(a.Remote.Servers) == 0 {
 			continue
@@ -85,7 +85,7 @@ func (m *Region) RunTiers() error {
 
 // EndRemotes shuts down the remote tiers, after flushing each tier's queued writes for at most
 // DrainTimeout.
-func EndRemotes(n *local.Process, regions []*Region) {
+func EndRemotes(n *nodeenv.Process, regions []*Region) {
 	var all sync.WaitGroup
 	for _, m := range regions {
 		for _, t := range m.Tiers {
@@ -156,7 +156,7 @@ func (m *Region) sendsLoadsToTiers() bool {
 // loadStamp returns the stamp for a value that is about to be loaded. It is backdated by
 // clock.MaxDifference, so that any later removal wins, even from a node whose clock is that far
 // behind. Its node ID belongs to no real node, so it cannot equal the stamp of a write.
-func loadStamp(n *local.Process) cache.Stamp {
+func loadStamp(n *nodeenv.Process) cache.Stamp {
 	s := n.Clock.Next(n.Now())
 	s.Time -= cache.StampAt(clock.MaxDifference.Milliseconds(), 0).Time
 	s.Node &^= 1 // Real node IDs are odd.

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
-	"lateral/internal/cluster/local"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/lease"
 	"lateral/internal/storage/loads"
 )
@@ -30,7 +30,7 @@ type strictState struct {
 
 // StrictOf returns the strictState for a region that is being created, or nil if the region is not
 // strict.
-func StrictOf(n *local.Process, c *ccf.Region, mode coherence.Mode, endpoints []*Peers) (*strictState, error) {
+func StrictOf(n *nodeenv.Process, c *ccf.Region, mode coherence.Mode, endpoints []*Peers) (*strictState, error) {
 	if !c.Strict {
 		return nil, nil
 	}

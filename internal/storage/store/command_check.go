@@ -14,7 +14,7 @@ import (
 )
 
 // ImportMarker is the key of an element that exists in a region while an import is rewriting the
-// region (see package bulk). It equals cache.GroupKey("lateral", "import").
+// region (see package bulkload). It equals cache.GroupKey("lateral", "import").
 const ImportMarker = "\x00g\x07lateralimport"
 
 // Check validates a command's key, value and tags against the size limits and naming rules. If the

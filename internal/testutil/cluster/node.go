@@ -160,7 +160,7 @@ func (n *Node) Serve(config resp.Config, listeners ...net.Listener) {
 	}
 }
 
-// environment is a local.Network with the optional methods that package node looks for.
+// environment is a nodeenv.Network with the optional methods that package node looks for.
 type environment struct {
 	*memnet.Edge
 	machine Machine

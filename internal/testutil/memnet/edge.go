@@ -11,7 +11,7 @@ import (
 	"lateral/internal/cluster/beacon"
 )
 
-// An Edge is one simulated process's access to the network. It implements local.Network, so a
+// An Edge is one simulated process's access to the network. It implements nodeenv.Network, so a
 // node can run on it.
 type Edge struct {
 	h    *Host
@@ -67,5 +67,5 @@ func (e *Edge) Dead() bool { return e.dead.Load() }
 // Addr returns the IP address of the process's host.
 func (e *Edge) Addr() netip.Addr { return e.h.Addr() }
 
-// IsPrivate implements local.PrivateNetwork.
+// IsPrivate implements nodeenv.PrivateNetwork.
 func (e *Edge) IsPrivate() bool { return !e.h.n.Public }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"lateral/internal/base/borrow"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/library"
@@ -32,7 +32,7 @@ func NewClient(k *keyspace.Keyspace) *Client {
 		Table:       command.NewTable(nil),
 		Host:        c,
 		Scripts:     &command.Scripts{},
-		Libraries:   library.NewRegistry(shared.New(shared.Config{}), func() error { return nil }),
+		Libraries:   library.NewRegistry(settingstore.New(settingstore.Config{}), func() error { return nil }),
 		LibraryHost: c,
 		ScriptTime:  time.Minute,
 		Logger:      slog.New(slog.DiscardHandler),

@@ -30,7 +30,7 @@ type outlet struct {
 // Addr returns the host's address, which lets a node distinguish its own disk from a clone.
 func (o *outlet) Addr() netip.Addr { return o.host.Addr() }
 
-// IsPrivate implements local.PrivateNetwork.
+// IsPrivate implements nodeenv.PrivateNetwork.
 func (*outlet) IsPrivate() bool { return true }
 
 func (o *outlet) Listen(_ string, port int) (net.Listener, error) {

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/transfer/source"
 )
 
@@ -104,7 +104,7 @@ func (g *Gate) Control(caller context.Context, q Request, dismiss func()) (reply
 
 // change edits the state, and waits until the new state is stored and in force on all hosts that serve clients.
 func (g *Gate) change(ctx context.Context, edit func(*State) error) error {
-	return g.config.Shared.WithLockLikeKeys(ctx, func(l *shared.Lock) error {
+	return g.config.Shared.WithLockLikeKeys(ctx, func(l *settingstore.Lock) error {
 		// The reservation makes this change lose against later ones, should it be stranded on this host.
 		if err := l.Reserve(ctx); err != nil {
 			return err

@@ -15,14 +15,14 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh/bus"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/transfer/respclient"
 	"lateral/internal/transfer/source"
 )
 
 // Config connects a Gate with its host's Redis server.
 type Config struct {
-	Shared *shared.Store
+	Shared *settingstore.Store
 	Bus    *bus.Bus // must pass requests with Verb to Gate.Answer
 	Logger *slog.Logger
 	RunID  string // this host's run_id in INFO
@@ -135,7 +135,7 @@ func (g *Gate) Start(ctx context.Context) (stop func()) {
 	g.entering.Lock()
 	g.alive = ctx
 	g.entering.Unlock()
-	unwatch := g.config.Shared.Watch(func(shared.Change) {
+	unwatch := g.config.Shared.Watch(func(settingstore.Change) {
 		g.entering.Lock()
 		defer g.entering.Unlock()
 		if text, _ := g.config.Shared.Get(entryName); text != g.stored {

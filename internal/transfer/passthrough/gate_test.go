@@ -19,7 +19,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh/bus"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/transfer/respclient"
 	"lateral/internal/transfer/source"
@@ -51,7 +51,7 @@ const (
 func inRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{t: t, machine: memnet.New().Host(netip.MustParseAddr("10.0.0.1"))}
-		store := shared.New(shared.Config{Admit: func(context.Context) error {
+		store := settingstore.New(settingstore.Config{Admit: func(context.Context) error {
 			if r.partitioned.Load() {
 				return errors.New("no primary")
 			}

@@ -5,7 +5,7 @@ package passthrough
 import (
 	"encoding/json"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/transfer/source"
 )
 
@@ -52,17 +52,17 @@ func (s *State) LockOf(address string) (_ source.Lock, found bool) {
 	return source.Lock{}, false
 }
 
-func storedState(store *shared.Store) (s State) {
+func storedState(store *settingstore.Store) (s State) {
 	if text, found := store.Get(entryName); found {
 		json.Unmarshal([]byte(text), &s) // only entry writes the value
 	}
 	return s
 }
 
-func (s *State) entry() shared.Entry {
+func (s *State) entry() settingstore.Entry {
 	if !s.IsOn() && s.SwitchedFrom == "" {
-		return shared.Entry{Name: entryName, Unset: true}
+		return settingstore.Entry{Name: entryName, Unset: true}
 	}
 	text, _ := json.Marshal(s) // cannot fail for strings, numbers and bytes
-	return shared.Entry{Name: entryName, Value: string(text)}
+	return settingstore.Entry{Name: entryName, Value: string(text)}
 }

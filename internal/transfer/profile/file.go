@@ -7,7 +7,7 @@ import (
 	"io"
 	"strings"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/transfer/rdb"
 )
@@ -55,13 +55,13 @@ func ReadFile(file io.Reader) (Profile, error) {
 var formerDefaults = map[string]string{"appendfsync": "everysec", "maxmemory-policy": "volatile-lru"}
 
 // convertEarlierBackup adapts the settings of a backup of release 5c49f551 or earlier, which always
-// has shared.RetiredSetting. A backup does not say whether the operator has chosen a value, so a
+// has settingstore.RetiredSetting. A backup does not say whether the operator has chosen a value, so a
 // former default is only reported. Restoring it would silently weaken the cluster's guarantees.
 func (p *Profile) convertEarlierBackup() {
-	if _, isEarlier := p.Settings[shared.RetiredSetting]; !isEarlier {
+	if _, isEarlier := p.Settings[settingstore.RetiredSetting]; !isEarlier {
 		return
 	}
-	delete(p.Settings, shared.RetiredSetting)
+	delete(p.Settings, settingstore.RetiredSetting)
 	p.Others = map[string]string{}
 	for name, value := range formerDefaults {
 		if p.Settings[name] == value {

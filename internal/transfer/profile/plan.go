@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/transfer/respclient"
 )
@@ -70,7 +70,7 @@ func (c Cluster) Compare(source Profile) (*Plan, error) {
 			p.differs("%s is %.200q in the source, and %q here; it is not copied, so set it if it suits the cluster", name, there, here)
 		}
 	}
-	passwordIsOwn := !slices.Contains([]string{shared.Source, shared.ProposedSource}, settings["requirepass"].Where)
+	passwordIsOwn := !slices.Contains([]string{settingstore.Source, settingstore.ProposedSource}, settings["requirepass"].Where)
 	for _, name := range slices.Sorted(maps.Keys(source.Users)) {
 		p.compareUser(name, source.Users[name], users[name], passwordIsOwn)
 	}
@@ -137,7 +137,7 @@ func (p *Plan) compareSetting(name, there string, here cache.Setting) error {
 
 // isSetLocally reports whether a setting's value comes from a flag or file of this host.
 func isSetLocally(s cache.Setting) bool {
-	return !slices.Contains([]string{"", "default", shared.Source}, s.Where)
+	return !slices.Contains([]string{"", "default", settingstore.Source}, s.Where)
 }
 
 // comparedForm normalizes a value for comparison. It sorts the flags of notify-keyspace-events,

@@ -15,13 +15,13 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/reclaim"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // chooseMethod decides from the nodes' reports which regions get a stage, and whether the keys can be
 // built aside. It returns a sentence that tells the operator how long clients will wait, or "" if they
 // will hardly notice.
-func (j *Job) chooseMethod(reports []bulk.Report) (pause string) {
+func (j *Job) chooseMethod(reports []bulkload.Report) (pause string) {
 	// Rough rates of a host with two cores and a replica.
 	const perSavedKey, perLoadedKey, perCopiedKey, perByte = time.Microsecond, 2 * time.Microsecond, 1500 * time.Nanosecond, 6 * time.Nanosecond
 	var inPlace, atSwitch time.Duration
@@ -61,11 +61,11 @@ func (j *Job) loadAside(ctx context.Context, file io.ReaderAt) error {
 		return err
 	}
 	j.update(func(s *Status) { s.Aside = true })
-	verify := func(reports []bulk.Report) error {
+	verify := func(reports []bulkload.Report) error {
 		if j.plan.FitsAside(reports, false) {
 			return nil
 		}
-		return &bulk.CapacityError{Text: "the memory that the new keys need has been used for other keys", Remedy: "run the command again"}
+		return &bulkload.CapacityError{Text: "the memory that the new keys need has been used for other keys", Remedy: "run the command again"}
 	}
 	return j.attempt(ctx, Loading, verify, func(w *batchWriter) error {
 		if err := w.writeFile(ctx, file, &j.plan, func(*fileRecord) error { return nil }); err != nil {
@@ -115,7 +115,7 @@ func (j *Job) switchAndSave(ctx context.Context, w *batchWriter) error {
 
 // blockForSwitch blocks the clients, and returns when this host has applied their last writes.
 func (j *Job) blockForSwitch(ctx context.Context, w *batchWriter) error {
-	if err := j.hold.Block(ctx); errors.Is(err, bulk.ErrDisplaced) {
+	if err := j.hold.Block(ctx); errors.Is(err, bulkload.ErrDisplaced) {
 		return err
 	} else if err != nil {
 		return attemptError{err}

@@ -14,7 +14,7 @@ import (
 
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/reclaim"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // loadInPlace saves the present keys and loads the file, while clients are blocked. If that fails, it
@@ -66,7 +66,7 @@ func (j *Job) loadInPlace(ctx context.Context, file io.ReaderAt) (err error) {
 	// data is incomplete because of an earlier import, or if it would delete keys that exist only
 	// in a remote tier.
 	undoLoses := !j.options.Flush && j.anyRegionHad(isRemote)
-	if errors.Is(err, bulk.ErrDisplaced) || j.anyRegionHad(isMarked) || undoLoses {
+	if errors.Is(err, bulkload.ErrDisplaced) || j.anyRegionHad(isMarked) || undoLoses {
 		return err
 	}
 	if failure := j.undo(ctx); failure != nil {
@@ -77,13 +77,13 @@ func (j *Job) loadInPlace(ctx context.Context, file io.ReaderAt) (err error) {
 	return fmt.Errorf("%w; the import was undone", err)
 }
 
-func (j *Job) verify(reports []bulk.Report) error {
+func (j *Job) verify(reports []bulkload.Report) error {
 	return j.plan.Verify(j.hold.First.Reports, reports)
 }
 
 func (j *Job) noteEvictions() {
 	reports, _ := j.hold.Latest()
-	if err := bulk.Evictions(j.hold.First.Reports, reports); err != nil {
+	if err := bulkload.Evictions(j.hold.First.Reports, reports); err != nil {
 		j.note("%v", err)
 	}
 }
@@ -102,16 +102,16 @@ func (j *Job) undo(ctx context.Context) error {
 		defer saved.Close()
 		file = saved
 	}
-	plan := bulk.Plan{Growth: map[string]bulk.Size{}, Clears: true}
+	plan := bulkload.Plan{Growth: map[string]bulkload.Size{}, Clears: true}
 	for region, u := range j.hold.First.Reports[0].Regions {
 		plan.Growth[region] = u.Size
 	}
-	return j.load(ctx, Undoing, file, &plan, func([]bulk.Report) error { return nil })
+	return j.load(ctx, Undoing, file, &plan, func([]bulkload.Report) error { return nil })
 }
 
 // load marks the regions of the plan, clears them if the plan says so, and writes the file's keys. It
 // calls verify with the nodes' latest reports before each batch and at the end, and stops if verify fails.
-func (j *Job) load(ctx context.Context, phase Phase, file io.ReaderAt, plan *bulk.Plan, verify func([]bulk.Report) error) error {
+func (j *Job) load(ctx context.Context, phase Phase, file io.ReaderAt, plan *bulkload.Plan, verify func([]bulkload.Report) error) error {
 	node, regions := j.config.Node, plan.Regions()
 	var cleared []string
 	if plan.Clears {
@@ -144,7 +144,7 @@ func (j *Job) load(ctx context.Context, phase Phase, file io.ReaderAt, plan *bul
 
 // writeInPieces writes the file's keys. It merges the stages into their regions whenever they hold a
 // small share of the memory, because staged keys cannot be evicted, and may exist twice.
-func (j *Job) writeInPieces(ctx context.Context, w *batchWriter, file io.ReaderAt, plan *bulk.Plan) error {
+func (j *Job) writeInPieces(ctx context.Context, w *batchWriter, file io.ReaderAt, plan *bulkload.Plan) error {
 	const perKey = 128
 	maxPiece := int64(journal.MaxReportedKeys * perKey)
 	for _, r := range j.hold.First.Reports {

@@ -22,13 +22,13 @@ import (
 	"lateral/internal/storage/journal"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // Config gives a Job access to the service that it runs in.
 type Config struct {
 	Space    *keyspace.Keyspace
-	Node     bulk.Node
+	Node     bulkload.Node
 	Snapshot backup.Source
 	Dir      string           // the directory for PreviousFile
 	Archive  *archive.Archive // keeps PreviousFile as a restore point; may be nil
@@ -112,8 +112,8 @@ type Job struct {
 	config    Config
 	options   Options
 	chosen    []*keyspace.Region // the regions that store the databases listed in Scope.Databases
-	plan      bulk.Plan
-	hold      *bulk.Hold
+	plan      bulkload.Plan
+	hold      *bulkload.Hold
 	libraries libraryPlan
 	// endsDamage is true if the node waits because of damaged files, whose data this Job replaces.
 	endsDamage bool
@@ -161,7 +161,7 @@ func (j *Job) note(format string, args ...any) {
 // Run loads an RDB file, and records the result in the Status. Canceling ctx stops the Job only
 // before its first change.
 func (j *Job) Run(ctx context.Context, file io.ReaderAt) {
-	err := j.run(bulk.Exempt(ctx), file)
+	err := j.run(bulkload.Exempt(ctx), file)
 	if status := j.Status(); err != nil {
 		j.config.Logger.Warn("import failed", "error", err, "changed", status.Changed)
 	} else if !j.options.OnlyChecks {
@@ -172,7 +172,7 @@ func (j *Job) Run(ctx context.Context, file io.ReaderAt) {
 		if err != nil {
 			s.Error = err.Error()
 		}
-		if full, ok := errors.AsType[*bulk.CapacityError](err); ok {
+		if full, ok := errors.AsType[*bulkload.CapacityError](err); ok {
 			s.Remedy = full.Remedy
 		}
 	})
@@ -184,7 +184,7 @@ func (j *Job) run(ctx context.Context, file io.ReaderAt) error {
 	}
 	err := j.prepare(ctx, file)
 	// Measure again after waiting, because the other import changes how much a merge would add.
-	for errors.Is(err, bulk.ErrBusy) {
+	for errors.Is(err, bulkload.ErrBusy) {
 		j.awaitOtherImport(ctx)
 		err = j.prepare(ctx, file)
 	}
@@ -275,7 +275,7 @@ func (j *Job) Proceed() { j.proceed() }
 
 // countBacked adds the keys in backing tiers to this node's report, which otherwise counts only
 // keys in memory.
-func (j *Job) countBacked(ctx context.Context, own bulk.Report) error {
+func (j *Job) countBacked(ctx context.Context, own bulkload.Report) error {
 	for name, usage := range own.Regions {
 		r := j.config.Space.RegionNamed(name)
 		// The check only needs to know whether the region is empty, so skip the slow count while
@@ -299,19 +299,19 @@ func (j *Job) countBacked(ctx context.Context, own bulk.Report) error {
 // that two imports that collided do not collide again.
 func (j *Job) awaitOtherImport(ctx context.Context) {
 	j.enter(Waiting)
-	for err := bulk.ErrBusy; errors.Is(err, bulk.ErrBusy) && ctx.Err() == nil; {
+	for err := bulkload.ErrBusy; errors.Is(err, bulkload.ErrBusy) && ctx.Err() == nil; {
 		sleep.For(ctx, rand.N(time.Second))
 		_, err = j.config.Node.Holds().Survey(ctx, nil)
 	}
 }
 
 // NotEmpty returns the error for an import into a region that already has keys.
-func NotEmpty(region string, keys int64) *bulk.CapacityError {
-	return &bulk.CapacityError{Text: fmt.Sprintf("%s is not empty; it has keys: %d", textfmt.Region(region), keys),
+func NotEmpty(region string, keys int64) *bulkload.CapacityError {
+	return &bulkload.CapacityError{Text: fmt.Sprintf("%s is not empty; it has keys: %d", textfmt.Region(region), keys),
 		Remedy: "add --merge to keep the keys that the source lacks, or --flush to clear all databases first"}
 }
 
-func (j *Job) check(reports []bulk.Report) error {
+func (j *Job) check(reports []bulkload.Report) error {
 	for _, region := range j.plan.Regions() {
 		if keys := reports[0].Regions[region].Keys; keys > 0 && !j.options.Merge && !j.options.Flush && !j.options.Scope.IsPartial() {
 			refusal := NotEmpty(region, keys)
@@ -326,13 +326,13 @@ func (j *Job) check(reports []bulk.Report) error {
 
 // anyRegionHad reports whether any region that the import writes to satisfied property, on this
 // node, when the import began to block clients.
-func (j *Job) anyRegionHad(property func(bulk.Usage) bool) bool {
+func (j *Job) anyRegionHad(property func(bulkload.Usage) bool) bool {
 	own := j.hold.First.Reports[0]
 	return slices.ContainsFunc(j.plan.Regions(), func(region string) bool { return property(own.Regions[region]) })
 }
 
-func isMarked(u bulk.Usage) bool { return u.Marked }
-func isRemote(u bulk.Usage) bool { return u.Remote }
+func isMarked(u bulkload.Usage) bool { return u.Marked }
+func isRemote(u bulkload.Usage) bool { return u.Remote }
 
 func (j *Job) previousFile() string { return filepath.Join(j.config.Dir, PreviousFile) }
 
@@ -345,7 +345,7 @@ func (j *Job) savedFile() string {
 	return j.previousFile()
 }
 
-func (j *Job) usage(region string) bulk.Usage { return j.hold.First.Reports[0].Regions[region] }
+func (j *Job) usage(region string) bulkload.Usage { return j.hold.First.Reports[0].Regions[region] }
 
 // intactRegions returns the regions of the plan that no earlier import has left half loaded.
 func (j *Job) intactRegions() []string {

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"lateral/internal/redis/library"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // A libraryPlan says what a load does to the cluster's function libraries.
@@ -66,7 +66,7 @@ func (j *Job) planLibraries() error {
 }
 
 func libraryError(cause error, remedy string) error {
-	return &bulk.CapacityError{Text: "the function libraries cannot be loaded: " + strings.TrimPrefix(cause.Error(), "ERR "), Remedy: remedy}
+	return &bulkload.CapacityError{Text: "the function libraries cannot be loaded: " + strings.TrimPrefix(cause.Error(), "ERR "), Remedy: remedy}
 }
 
 // storeLibraries applies the plan. It runs while clients are still blocked, so that they find the

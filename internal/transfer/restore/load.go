@@ -20,7 +20,7 @@ import (
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
 	"lateral/internal/storage/journal"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/rdb/export"
 )
@@ -39,7 +39,7 @@ func EmptyFile() io.ReaderAt {
 type fileRecord struct {
 	entry  rdb.Entry
 	region *keyspace.Region
-	put    bulk.Put
+	put    bulkload.Put
 
 	// The remaining fields describe the earlier parts of the same key.
 	isExpired bool                   // the key had expired before its first part
@@ -107,7 +107,7 @@ func (j *Job) handleRecord(ctx context.Context, r *fileRecord, isStaged func(*ke
 	lives := !r.isExpired
 	if lives && err == nil {
 		r.region = key.Region
-		r.put = bulk.Put{Region: key.Region.Name(), StagedKey: journal.StagedKey{Key: key.Name, Expires: e.Expires}}
+		r.put = bulkload.Put{Region: key.Region.Name(), StagedKey: journal.StagedKey{Key: key.Name, Expires: e.Expires}}
 		if isStaged(key.Region) {
 			lives, err = r.encodeForStage()
 		} else {
@@ -177,9 +177,9 @@ func (r *fileRecord) failed(err error) error {
 // measure reads the file, and computes in j.plan how much each region will grow.
 func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 	j.enter(Measuring)
-	j.plan = bulk.Plan{Growth: map[string]bulk.Size{}, Sizes: map[string]bulk.Size{}, Clears: j.options.Flush, Evicts: j.options.Evict}
+	j.plan = bulkload.Plan{Growth: map[string]bulkload.Size{}, Sizes: map[string]bulkload.Size{}, Clears: j.options.Flush, Evicts: j.options.Evict}
 	seen := newDuplicateFinder(j.config.Space)
-	var size bulk.Size
+	var size bulkload.Size
 	err := j.each(ctx, file, (*keyspace.Region).HasAllKeysInEngine, func(r *fileRecord) error {
 		part, replaced, err := j.config.Node.Measure(&r.put, !j.plan.Clears && (j.options.Merge || j.options.Scope.IsPartial()))
 		if err != nil {
@@ -187,7 +187,7 @@ func (j *Job) measure(ctx context.Context, file io.ReaderAt) error {
 		}
 		// Add up the parts of a large key, and count the key after its last part.
 		if !r.put.Later {
-			size = bulk.Size{}
+			size = bulkload.Size{}
 		}
 		size.Add(part)
 		if r.entry.More {

@@ -12,7 +12,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // A Scope turns an import into a restore, and limits the regions that it changes. A region must
@@ -133,7 +133,7 @@ func (j *Job) checkUndo() error {
 	if lacking == 0 || present == 0 {
 		return nil
 	}
-	return &bulk.CapacityError{Text: fmt.Sprintf("the restore could not be undone: the disk needs %d MiB more to save the existing keys", lacking>>20+1),
+	return &bulkload.CapacityError{Text: fmt.Sprintf("the restore could not be undone: the disk needs %d MiB more to save the existing keys", lacking>>20+1),
 		Remedy: "free some disk space, or restore on another host; to discard the existing keys, add --force"}
 }
 
@@ -182,7 +182,7 @@ func (j *Job) replaced() archive.Replaced {
 	for _, region := range r.Regions {
 		*r.Keys += int(j.usage(region).Keys)
 	}
-	if j.anyRegionHad(func(u bulk.Usage) bool { return u.Tiered }) { // keys both in memory and in a tier were counted twice
+	if j.anyRegionHad(func(u bulkload.Usage) bool { return u.Tiered }) { // keys both in memory and in a tier were counted twice
 		r.Keys = nil
 	}
 	for index, d := range j.config.Space.Databases() {

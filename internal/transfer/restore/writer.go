@@ -17,15 +17,15 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/storage/journal"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // A batchWriter makes one attempt at writing a file's records. It keeps one open batch per region. For
 // the regions in Job.staged, a batch is a block of keys for the stage.
 type batchWriter struct {
 	job      *Job
-	verify   func([]bulk.Report) error // is called with the nodes' latest reports before a batch
-	verified *bulk.Report              // the first of the reports that verify has last accepted
+	verify   func([]bulkload.Report) error // is called with the nodes' latest reports before a batch
+	verified *bulkload.Report              // the first of the reports that verify has last accepted
 	batches  map[string]*writeBatch
 	inFlight []sentBatch // oldest first
 	window   sendWindow
@@ -33,14 +33,14 @@ type batchWriter struct {
 	hasDatabase bool
 
 	stage       uint64
-	began       bulk.Receipt // of the step that began the stage
-	stopKeeping func()       // ends the steps that keep the stage from timing out
+	began       bulkload.Receipt // of the step that began the stage
+	stopKeeping func()           // ends the steps that keep the stage from timing out
 	// isAbandoned makes close leave the stage to time out. The hosts then keep the keys that a switch has replaced.
 	isAbandoned bool
 }
 
 type writeBatch struct {
-	puts        []bulk.Put
+	puts        []bulkload.Put
 	block       []byte
 	keys, bytes int
 	blocks      uint64 // the number of blocks sent so far
@@ -68,7 +68,7 @@ type attemptError struct{ error }
 func (e attemptError) Unwrap() error { return e.error }
 
 // attempt calls write with a new batchWriter. It starts over after an attemptError.
-func (j *Job) attempt(ctx context.Context, phase Phase, verify func([]bulk.Report) error, write func(*batchWriter) error) (err error) {
+func (j *Job) attempt(ctx context.Context, phase Phase, verify func([]bulkload.Report) error, write func(*batchWriter) error) (err error) {
 	const maxAttempts, pause = 4, time.Second
 	for attempt := 1; ; attempt++ {
 		j.enter(phase)
@@ -86,7 +86,7 @@ func (j *Job) attempt(ctx context.Context, phase Phase, verify func([]bulk.Repor
 
 // writeFile begins the stages, and writes the records of the plan's regions. It calls afterRecord after
 // each. The last batches are sent only by flushAll.
-func (w *batchWriter) writeFile(ctx context.Context, file io.ReaderAt, plan *bulk.Plan, afterRecord func(*fileRecord) error) error {
+func (w *batchWriter) writeFile(ctx context.Context, file io.ReaderAt, plan *bulkload.Plan, afterRecord func(*fileRecord) error) error {
 	for region := range plan.Growth {
 		w.batches[region] = new(writeBatch)
 		w.hasDatabase = w.hasDatabase || w.job.config.Space.RegionNamed(region).Ordered
@@ -130,9 +130,9 @@ func (w *batchWriter) writeFile(ctx context.Context, file io.ReaderAt, plan *bul
 
 // step sends a step to all staged regions, and waits for the result. adjust, if not nil, completes the
 // step for each region.
-func (w *batchWriter) step(ctx context.Context, step journal.Step, adjust func(region string, step *journal.Step)) (receipt bulk.Receipt) {
+func (w *batchWriter) step(ctx context.Context, step journal.Step, adjust func(region string, step *journal.Step)) (receipt bulkload.Receipt) {
 	// The steps of databases go to the primary together. A local region applies its steps by itself.
-	var ordered []bulk.Put
+	var ordered []bulkload.Put
 	var localErr error
 	for _, region := range w.job.staged {
 		if adjust != nil {
@@ -142,7 +142,7 @@ func (w *batchWriter) step(ctx context.Context, step journal.Step, adjust func(r
 		if w.job.config.Space.RegionNamed(region).Ordered {
 			ordered = append(ordered, put)
 		} else {
-			localErr = cmp.Or(localErr, (<-w.job.config.Node.Write(ctx, []bulk.Put{put})).Err)
+			localErr = cmp.Or(localErr, (<-w.job.config.Node.Write(ctx, []bulkload.Put{put})).Err)
 		}
 	}
 	if len(ordered) > 0 {
@@ -152,16 +152,16 @@ func (w *batchWriter) step(ctx context.Context, step journal.Step, adjust func(r
 	return receipt
 }
 
-func (w *batchWriter) putOf(region string, step journal.Step) bulk.Put {
+func (w *batchWriter) putOf(region string, step journal.Step) bulkload.Put {
 	step.Stage = w.stage
-	put := bulk.Put{Region: region}
+	put := bulkload.Put{Region: region}
 	put.Value.Bytes = step.Value().Bytes
 	return put
 }
 
 // switchStages makes the staged keys visible. All batches must have been flushed. keepAfter returns
 // journal.Step.KeepAfter for a region.
-func (w *batchWriter) switchStages(ctx context.Context, replaces bool, keepAfter func(region string) uint64) bulk.Receipt {
+func (w *batchWriter) switchStages(ctx context.Context, replaces bool, keepAfter func(region string) uint64) bulkload.Receipt {
 	return w.step(ctx, journal.Step{Kind: journal.SwitchToStage, Replaces: replaces}, func(region string, step *journal.Step) {
 		step.Blocks, step.KeepAfter = w.batches[region].blocks, keepAfter(region)
 	})
@@ -229,7 +229,7 @@ func (w *batchWriter) sendBlock(ctx context.Context, region string, b *writeBatc
 			err = w.await(0)
 		}
 		if err == nil {
-			err = w.send(ctx, []bulk.Put{w.putOf(region, step)}, len(step.Keys))
+			err = w.send(ctx, []bulkload.Put{w.putOf(region, step)}, len(step.Keys))
 		}
 		if err == nil && isPiece {
 			err = w.await(0)
@@ -242,7 +242,7 @@ func (w *batchWriter) sendBlock(ctx context.Context, region string, b *writeBatc
 }
 
 // send starts writing a batch of the given size, as soon as the window has space for it or is empty.
-func (w *batchWriter) send(ctx context.Context, puts []bulk.Put, bytes int) error {
+func (w *batchWriter) send(ctx context.Context, puts []bulkload.Put, bytes int) error {
 	for len(w.inFlight) >= maxBatchesInFlight || (len(w.inFlight) > 0 && w.bytesInFlight()+bytes > w.window.size) {
 		if err := w.await(len(w.inFlight) - 1); err != nil {
 			return err

@@ -11,8 +11,8 @@ import (
 	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/ops/inspect"
 )
 
@@ -37,7 +37,7 @@ func (f Finder) CheckLinks(ctx context.Context, list []Service) (found []ccf.Fin
 		if err := service.CheckModeChange(&st, next.Config); err != nil {
 			found = append(found, finding(ccf.Pos{File: "service " + st.Service}, err))
 		}
-		if peers := refusedPeers(&st, next.Config, new(local.Process).HasIP); len(peers) > 0 {
+		if peers := refusedPeers(&st, next.Config, new(nodeenv.Process).HasIP); len(peers) > 0 {
 			found = append(found, ccf.Finding{File: "service " + st.Service, Severity: ccf.Error,
 				Saw: "it is linked with " + strings.Join(peers, ", ") + " without a secret, and would refuse those links after a restart",
 				Why: "the restart would split the cluster",

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package question lets a node put a question to all linked nodes, over all of its meshes, and collect
-// their answers. Imports use it to hold the other nodes' clients (package bulk).
+// their answers. Imports use it to hold the other nodes' clients (package bulkload).
 //
 // Questions and answers travel in message frames, on two channels. Both start with the ID of the asking
 // node and the ID of the question, 8 bytes each. A question continues with "import " and its text, and

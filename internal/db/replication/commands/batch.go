@@ -13,19 +13,19 @@ import (
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/collection"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // A Batch is a list of writes from an import, which the primary applies atomically. It is sent with
 // the service replication.Batches. An import blocks ordinary commands, but not its own batches (see
-// holds and markers in package bulk).
+// holds and markers in package bulkload).
 //
 // A request encodes each write as: the region (text), the expiry time (varint), the command (text),
 // and a reserved text that must be empty. The reply is an outcome of package commandcodec that
-// contains Time, Before and Kept of the bulk.Receipt as uvarints.
+// contains Time, Before and Kept of the bulkload.Receipt as uvarints.
 type Batch []BatchWrite
 
-// A BatchWrite is a put or a removal. A put without a key is a step; see bulk.Put.
+// A BatchWrite is a put or a removal. A put without a key is a step; see bulkload.Put.
 type BatchWrite struct {
 	cache.Command
 	Expires int64 // ms since 1970; 0 means that Attr decides
@@ -33,11 +33,11 @@ type BatchWrite struct {
 
 // A BatchWriter applies the writes of a batch on the primary, within a group. If pace is not nil,
 // calling it waits until the tiers and peers can accept more writes.
-type BatchWriter func(Batch) (_ bulk.Receipt, pace func())
+type BatchWriter func(Batch) (_ bulkload.Receipt, pace func())
 
 // Start applies the batch on the primary: directly if this host is the primary, and otherwise by
 // forwarding it. done is called with the result after the commit, and must not block.
-func (b Batch) Start(o *replication.Replicator, write BatchWriter, done func(bulk.Receipt)) {
+func (b Batch) Start(o *replication.Replicator, write BatchWriter, done func(bulkload.Receipt)) {
 	term := o.Executor.Enter()
 	if term == nil {
 		o.Calls.Submit(replication.Batches, b.encode(), func(reply []byte, err error) { done(decodeReceipt(reply, err)) })
@@ -100,10 +100,10 @@ func decodeBatch(request string) (b Batch, err error) {
 	return b, commandcodec.ReadError(&in)
 }
 
-func decodeReceipt(reply []byte, err error) bulk.Receipt {
+func decodeReceipt(reply []byte, err error) bulkload.Receipt {
 	if err == nil {
 		reply, err = wireErrors.Split(reply)
 	}
 	in := valuecodec.Reader{Rest: borrow.String(reply)}
-	return bulk.Receipt{Time: in.Uvarint64(), Before: in.Uvarint64(), Kept: int(in.Uvarint64()), Err: err}
+	return bulkload.Receipt{Time: in.Uvarint64(), Before: in.Uvarint64(), Kept: int(in.Uvarint64()), Err: err}
 }

@@ -12,7 +12,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/transfer/restore"
@@ -110,13 +110,13 @@ func namesInEither[V any](a, b map[string]V) []string {
 }
 
 // putRecorded stores entries, and records the settings and users that they change.
-func (c *Client) putRecorded(ctx context.Context, l *shared.Lock, entries []shared.Entry) error {
+func (c *Client) putRecorded(ctx context.Context, l *settingstore.Lock, entries []settingstore.Entry) error {
 	s, record := c.server, actionsOf(c)
-	settings, users := s.host.Shared.All(shared.ConfigPrefix), s.host.Users.All()
+	settings, users := s.host.Shared.All(settingstore.ConfigPrefix), s.host.Users.All()
 	if err := c.conn.ChangeUsers(func() error { return l.Put(ctx, entries...) }); err != nil {
 		return err
 	}
-	record.settingChanges(settings, s.host.Shared.All(shared.ConfigPrefix))
+	record.settingChanges(settings, s.host.Shared.All(settingstore.ConfigPrefix))
 	record.userChanges(users, s.host.Users.All())
 	return nil
 }

@@ -23,7 +23,7 @@ import (
 	"sync"
 	"time"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
@@ -156,7 +156,7 @@ type Client struct {
 	sync   syncOptions
 	upload upload
 	// held during an EXEC that changes settings
-	execLock *shared.Lock
+	execLock *settingstore.Lock
 	draft    *settingsDraft // nil until that EXEC has made a change
 	// set during such an EXEC if the keys that its CONFIG SET may evict could not be saved
 	execSaveErr error

@@ -13,7 +13,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp/users"
@@ -219,7 +219,7 @@ func (s *Server) parseAssignment(name, text string, current func(*setting.Settin
 
 // parseAssignments parses the arguments of CONFIG SET. It returns the entries to store in the
 // cluster, and the assignments that apply only to this host.
-func (c *Client) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHost []assignment, _ error) {
+func (c *Client) parseAssignments(pairs [][]byte) (entries []settingstore.Entry, ofHost []assignment, _ error) {
 	if len(pairs)%2 != 0 {
 		return nil, nil, command.ErrSyntax
 	}
@@ -236,7 +236,7 @@ func (c *Client) parseAssignments(pairs [][]byte) (entries []shared.Entry, ofHos
 		case a.row == setting.RequirePass:
 			entries = append(entries, c.Users().PasswordEntries(a.value.Text)...)
 		case a.row.Scope == setting.Cluster:
-			entries = append(entries, shared.Entry{Name: shared.ConfigPrefix + name, Value: a.value.Text})
+			entries = append(entries, settingstore.Entry{Name: settingstore.ConfigPrefix + name, Value: a.value.Text})
 		default:
 			ofHost = append(ofHost, a)
 		}
@@ -275,7 +275,7 @@ func (c *Client) storeOptions(pairs [][]byte) error {
 		}
 	}
 	if len(entries) > 0 {
-		err = c.editUsers(func(*users.Table) ([]shared.Entry, error) {
+		err = c.editUsers(func(*users.Table) ([]settingstore.Entry, error) {
 			// Parse again under the lock, because a value may amend a setting that has changed in
 			// the meantime.
 			entries, _, err := c.parseAssignments(pairs)
@@ -350,19 +350,21 @@ func runLateralConfig(c *Client, args [][]byte) (err error) {
 
 // unsetOptions removes settings from the cluster, so that each host's flags apply again.
 func (c *Client) unsetOptions(words [][]byte) error {
-	return c.editUsers(func(t *users.Table) (entries []shared.Entry, _ error) {
+	return c.editUsers(func(t *users.Table) (entries []settingstore.Entry, _ error) {
 		for _, word := range words {
 			names, err := c.server.storedAs(settingName(word))
 			if err != nil {
 				return nil, err
 			}
 			for _, name := range names {
-				entries = append(entries, shared.Entry{Name: name, Unset: true})
+				entries = append(entries, settingstore.Entry{Name: name, Unset: true})
 			}
 		}
 		// Do not open the server to everyone as a side effect. Only unsetting requirepass itself
 		// may do that.
-		namesPassword := slices.ContainsFunc(entries, func(e shared.Entry) bool { return e.Name == shared.Password || e.Name == users.HostPasswordSetting })
+		namesPassword := slices.ContainsFunc(entries, func(e settingstore.Entry) bool {
+			return e.Name == settingstore.Password || e.Name == users.HostPasswordSetting
+		})
 		if !namesPassword && t.OpensWhenUnset(entries) {
 			return nil, wire.Error("ERR nothing was changed, because clients would need no login afterwards; set requirepass first, or turn the user default on")
 		}
@@ -377,10 +379,10 @@ func (s *Server) storedAs(name string) (names []string, err error) {
 	case row == setting.RequirePass:
 		// Without a password of the cluster, the operator means the one that another host's flag has
 		// set. A host that still has the flag publishes it again.
-		if _, isSet := s.host.Shared.Get(shared.Password); !isSet && s.host.Users.OwnLogin() == "" {
+		if _, isSet := s.host.Shared.Get(settingstore.Password); !isSet && s.host.Users.OwnLogin() == "" {
 			return []string{users.HostPasswordSetting}, nil
 		}
-		return []string{shared.Password}, nil
+		return []string{settingstore.Password}, nil
 	case name == "users":
 		for user := range s.host.Shared.All(users.UserPrefix) {
 			names = append(names, users.UserPrefix+user)
@@ -390,9 +392,9 @@ func (s *Server) storedAs(name string) (names []string, err error) {
 	// Also remove the value that a host's flag has set for the whole cluster, since that host may
 	// be gone.
 	case row.Published:
-		return []string{shared.ConfigPrefix + name, shared.FlagPrefix + name}, nil
+		return []string{settingstore.ConfigPrefix + name, settingstore.FlagPrefix + name}, nil
 	case row.Scope == setting.Cluster:
-		return []string{shared.ConfigPrefix + name}, nil
+		return []string{settingstore.ConfigPrefix + name}, nil
 	}
 	return nil, wire.Error(fmt.Sprintf("ERR %.64q is not a cluster-wide setting", name))
 }
@@ -415,7 +417,7 @@ var errWitnessNeedsTool = errors.New("only lateral config set sql-witness can ch
 // witnessSetting returns the value of sql-witness without the password.
 func (s *Server) witnessSetting() cache.Setting {
 	if witness, isOn := witnessadmin.Stored(s.host.Shared); isOn {
-		return cache.Setting{Value: witness.Server, Where: shared.Source}
+		return cache.Setting{Value: witness.Server, Where: settingstore.Source}
 	}
 	return cache.Setting{Value: witnessadmin.Off, Where: "default"}
 }

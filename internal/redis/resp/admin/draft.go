@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/library"
 	"lateral/internal/redis/resp/users"
@@ -18,10 +18,10 @@ import (
 // AUTH commands see them. They take effect only when StoreChanges has stored them, so that no other client sees
 // a change that a crash could undo.
 type settingsDraft struct {
-	settings  *shared.Draft
+	settings  *settingstore.Draft
 	users     *users.Table
 	committed bool
-	deletions []shared.Entry // of the users that the transaction has deleted
+	deletions []settingstore.Entry // of the users that the transaction has deleted
 }
 
 // An Outcome says what has become of a transaction's draft.
@@ -54,7 +54,7 @@ func (c *Client) draftedOptions() map[string]string {
 	}
 	options := map[string]string{setting.RequirePass.Name: shownPassword(c.draft.users.Named(acl.Default))}
 	for _, e := range c.draft.settings.Written() {
-		if name, isOption := strings.CutPrefix(e.Name, shared.ConfigPrefix); isOption {
+		if name, isOption := strings.CutPrefix(e.Name, settingstore.ConfigPrefix); isOption {
 			options[name] = e.Value
 			if alias := setting.Lookup(name).Alias; alias != "" {
 				options[alias] = e.Value
@@ -65,7 +65,7 @@ func (c *Client) draftedOptions() map[string]string {
 }
 
 // putDraft adds entries to the draft of the running transaction.
-func (c *Client) putDraft(entries ...shared.Entry) error {
+func (c *Client) putDraft(entries ...settingstore.Entry) error {
 	d := c.draft
 	if d == nil {
 		d = &settingsDraft{settings: c.server.host.Shared.Draft()}
@@ -85,8 +85,8 @@ func (c *Client) putDraft(entries ...shared.Entry) error {
 }
 
 // recreatedUsers returns the deletions of the users that the transaction has created again.
-func (d *settingsDraft) recreatedUsers() []shared.Entry {
-	return slices.DeleteFunc(slices.Clone(d.deletions), func(e shared.Entry) bool {
+func (d *settingsDraft) recreatedUsers() []settingstore.Entry {
+	return slices.DeleteFunc(slices.Clone(d.deletions), func(e settingstore.Entry) bool {
 		rules, _ := d.settings.Get(e.Name)
 		return rules == ""
 	})
@@ -95,7 +95,7 @@ func (d *settingsDraft) recreatedUsers() []shared.Entry {
 // StoreChanges stores the changes that a transaction has made to settings, users and libraries, and waits until
 // they are in force on all hosts. If that fails, the reply of EXEC must not be sent.
 func (c *Client) StoreChanges() (outcome Outcome, _ error) {
-	var deletions, entries []shared.Entry
+	var deletions, entries []settingstore.Entry
 	if d := c.draft; d != nil && d.committed {
 		deletions, entries = d.recreatedUsers(), d.settings.Written()
 	} else {
@@ -111,7 +111,7 @@ func (c *Client) StoreChanges() (outcome Outcome, _ error) {
 	return outcome, c.wait(library.ChangeTimeout, func(ctx context.Context) error {
 		// Delete a recreated user in a change of its own. The hosts would otherwise see only new rules, and keep
 		// the connections of the deleted user. Everything else takes effect at once.
-		for _, change := range [][]shared.Entry{deletions, entries} {
+		for _, change := range [][]settingstore.Entry{deletions, entries} {
 			if err := c.putRecorded(ctx, c.execLock, change); err != nil {
 				return err
 			}

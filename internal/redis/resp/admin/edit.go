@@ -12,7 +12,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/library"
@@ -21,7 +21,7 @@ import (
 	"lateral/internal/redis/wire"
 )
 
-// Clients change the cluster's settings and users under a cluster-wide lock (shared.Lock). A
+// Clients change the cluster's settings and users under a cluster-wide lock (settingstore.Lock). A
 // transaction cannot wait while it runs, so it takes the lock before EXEC.
 
 // editTimeout limits how long a change of settings waits for a primary, or for a host with a
@@ -30,7 +30,7 @@ const editTimeout = 10 * time.Second
 
 // A settingsEdit reads the current users and settings, and returns the shared entries that change
 // them.
-type settingsEdit func(*users.Table) ([]shared.Entry, error)
+type settingsEdit func(*users.Table) ([]settingstore.Entry, error)
 
 // editUsers applies a change to the cluster's users or settings, and waits until all working hosts have
 // the change. In a transaction, it only changes the transaction's draft.
@@ -46,7 +46,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 	before, checkWanted := c.conn.User(), c.beginChange()
 	defer c.conn.BeginWait()()
 	var refusal error
-	err := c.server.host.Shared.WithLockLikeKeys(ctx, func(l *shared.Lock) error {
+	err := c.server.host.Shared.WithLockLikeKeys(ctx, func(l *settingstore.Lock) error {
 		if err := l.Reserve(ctx); err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 		// The client may have lost its permission while it waited for the lock.
 		refusal = wire.Error("NOPERM nothing was changed, because the rules of this user have changed meanwhile")
 		if !c.conn.IsRevoked() && c.conn.User().Permissions() == before.Permissions() {
-			refusal = c.applyEdit(change, func(entries ...shared.Entry) error { return c.putRecorded(ctx, l, entries) })
+			refusal = c.applyEdit(change, func(entries ...settingstore.Entry) error { return c.putRecorded(ctx, l, entries) })
 		}
 		return refusal
 	})
@@ -67,7 +67,7 @@ func (c *Client) editUsers(change settingsEdit) error {
 }
 
 // applyEdit computes a change and stores it with put.
-func (c *Client) applyEdit(change settingsEdit, put func(...shared.Entry) error) error {
+func (c *Client) applyEdit(change settingsEdit, put func(...settingstore.Entry) error) error {
 	entries, err := change(c.Users())
 	if err != nil {
 		return err
@@ -78,7 +78,9 @@ func (c *Client) applyEdit(change settingsEdit, put func(...shared.Entry) error)
 	return put(entries...)
 }
 
-func changesUsers(e shared.Entry) bool { return strings.HasPrefix(e.Name, shared.AccessPrefix) }
+func changesUsers(e settingstore.Entry) bool {
+	return strings.HasPrefix(e.Name, settingstore.AccessPrefix)
+}
 
 // EditsSettings reports whether a request may change the cluster's settings or users. A transaction with such
 // a request, or with one that changes function libraries, needs BeforeExec, LockForExec and AfterExec.
@@ -149,7 +151,7 @@ func (c *Client) LockForExec(queued []command.Request, changesLibraries bool) (r
 	return refusal
 }
 
-func (s *Server) unlockSettings(lock *shared.Lock) {
+func (s *Server) unlockSettings(lock *settingstore.Lock) {
 	ctx, cancel := context.WithTimeout(s.host.Stopped, editTimeout)
 	defer cancel()
 	if err := lock.Unlock(ctx); err != nil {

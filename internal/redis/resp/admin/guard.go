@@ -18,7 +18,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/guard"
+	"lateral/internal/redis/keyloss"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/setting"
 	"lateral/internal/storage/eviction"
@@ -26,12 +26,12 @@ import (
 	"lateral/internal/transfer/backup"
 )
 
-// This file connects package guard to the server. It predicts what a step would destroy, and saves
+// This file connects package keyloss to the server. It predicts what a step would destroy, and saves
 // the keys that the step may drop before the step is carried out.
 
-// runGuard implements LATERAL.GUARD, which takes a guard.Request and returns a guard.Outcome.
+// runGuard implements LATERAL.GUARD, which takes a keyloss.Request and returns a keyloss.Outcome.
 func runGuard(c *Client, args [][]byte) error {
-	var r guard.Request
+	var r keyloss.Request
 	malformed := json.Unmarshal(args[1], &r)
 	switch {
 	case c.server.archive == nil:
@@ -45,7 +45,7 @@ func runGuard(c *Client, args [][]byte) error {
 
 // ServeGuard is the handler of replication.Guard.
 func (s *Server) ServeGuard(request *replication.Request) {
-	var r guard.Request
+	var r keyloss.Request
 	err := json.Unmarshal(request.Payload, &r)
 	// By counting the keys of one prefix after another, a witness could work out their names.
 	if err != nil || s.archive == nil || (r.Removal != nil && request.FromWitness) {
@@ -64,10 +64,10 @@ func (s *Server) ServeGuard(request *replication.Request) {
 // should be saved but cannot be, it returns the error for that CONFIG SET. The client must not be
 // running a transaction, because a snapshot needs the command lock.
 func (c *Client) saveBeforeSet(pairs [][]byte) error {
-	s, r := c.server, guard.Request{Set: map[string]string{}, Save: true}
+	s, r := c.server, keyloss.Request{Set: map[string]string{}, Save: true}
 	for i := 0; i+1 < len(pairs); i += 2 {
 		name := settingName(pairs[i])
-		if !guard.MayEvict(name) {
+		if !keyloss.MayEvict(name) {
 			continue
 		}
 		// Applications repeat their CONFIG SET at every start, which should cost nothing.
@@ -92,7 +92,7 @@ func (c *Client) saveBeforeSet(pairs [][]byte) error {
 
 // guardStep answers a request on this host if the host has all keys, and otherwise asks the
 // primary.
-func (s *Server) guardStep(ctx context.Context, r guard.Request) guard.Outcome {
+func (s *Server) guardStep(ctx context.Context, r keyloss.Request) keyloss.Outcome {
 	o := s.host.Replicator
 	if o == nil || !o.HasView() || (o.Reads.HasLease() && !s.host.IsLight() && !s.host.IsWitness()) {
 		return s.guardStepHere(ctx, r)
@@ -113,17 +113,17 @@ func (s *Server) guardStep(ctx context.Context, r guard.Request) guard.Outcome {
 	}
 	switch {
 	case errors.Is(err, replication.ErrUnsuited) && r.Removal != nil && s.host.IsWitness():
-		return guard.Outcome{Failure: "this host is a witness, and has no access to keys"}
+		return keyloss.Outcome{Failure: "this host is a witness, and has no access to keys"}
 	case errors.Is(err, replication.ErrUnsuited):
-		return guard.Outcome{Effects: []string{"The primary cannot tell whether this drops keys."},
+		return keyloss.Outcome{Effects: []string{"The primary cannot tell whether this drops keys."},
 			NotKept: "the primary serves no Redis clients"}
 	case err != nil:
-		return guard.Outcome{Failure: "the primary has not answered: " + err.Error()}
+		return keyloss.Outcome{Failure: "the primary has not answered: " + err.Error()}
 	}
 	return outcome
 }
 
-func (s *Server) guardStepOnPrimary(ctx context.Context, r guard.Request) (outcome guard.Outcome, err error) {
+func (s *Server) guardStepOnPrimary(ctx context.Context, r keyloss.Request) (outcome keyloss.Outcome, err error) {
 	// Limit the wait for a primary, but not the time that the primary takes to save the keys.
 	calls := &s.host.Replicator.Calls
 	reachCtx, cancel := context.WithTimeout(ctx, editTimeout)
@@ -139,7 +139,7 @@ func (s *Server) guardStepOnPrimary(ctx context.Context, r guard.Request) (outco
 	return outcome, err
 }
 
-func (s *Server) guardStepHere(ctx context.Context, r guard.Request) (outcome guard.Outcome) {
+func (s *Server) guardStepHere(ctx context.Context, r keyloss.Request) (outcome keyloss.Outcome) {
 	var err error
 	if r.Removal != nil {
 		outcome, err = s.guardRemoval(ctx, r.Removal, r.Save)
@@ -154,13 +154,13 @@ func (s *Server) guardStepHere(ctx context.Context, r guard.Request) (outcome gu
 	return outcome
 }
 
-func (s *Server) guardSettings(ctx context.Context, r guard.Request) (outcome guard.Outcome, err error) {
+func (s *Server) guardSettings(ctx context.Context, r keyloss.Request) (outcome keyloss.Outcome, err error) {
 	changes := s.valuesAfter(r)
 	host, err := s.describeForGuard(ctx, changes)
 	if err != nil {
 		return outcome, err
 	}
-	impact := guard.Assess(host, changes)
+	impact := keyloss.Assess(host, changes)
 	outcome.Effects, outcome.Irreversible = impact.Effects, impact.Irreversible
 	if len(impact.Regions) == 0 {
 		return outcome, nil
@@ -181,7 +181,7 @@ func (s *Server) guardSettings(ctx context.Context, r guard.Request) (outcome gu
 
 // valuesAfter returns the values that the settings in r would get, as CONFIG GET shows them. It
 // leaves out invalid values, because the step itself will reject them.
-func (s *Server) valuesAfter(r guard.Request) map[string]string {
+func (s *Server) valuesAfter(r keyloss.Request) map[string]string {
 	values := map[string]string{}
 	for name, text := range r.Set {
 		a, err := s.parseAssignment(name, text, s.host.Settings.Get)
@@ -206,10 +206,10 @@ func (s *Server) valuesAfter(r guard.Request) map[string]string {
 	return values
 }
 
-// describeForGuard returns the state that guard.Assess needs to assess the given changes.
-func (s *Server) describeForGuard(ctx context.Context, changes map[string]string) (guard.Host, error) {
+// describeForGuard returns the state that keyloss.Assess needs to assess the given changes.
+func (s *Server) describeForGuard(ctx context.Context, changes map[string]string) (keyloss.Host, error) {
 	status := s.host.NodeStatus()
-	h := guard.Host{Now: s.host.Archive.Now(), Settings: s.reportedOptions(), UsedMemory: status.Memory.Used(), DataLimit: s.host.DataLimit,
+	h := keyloss.Host{Now: s.host.Archive.Now(), Settings: s.reportedOptions(), UsedMemory: status.Memory.Used(), DataLimit: s.host.DataLimit,
 		Full: status.Memory.Full || status.Memory.Refusing, Clients: s.connections.Count() - 1} // the client that asks does not count
 	// CONFIG GET may report allkeys-lru for a database that has reached its MaxObjects, so use the setting.
 	h.Settings[eviction.PolicyName] = s.host.EvictionSettings()[eviction.PolicyName].Value
@@ -237,12 +237,12 @@ func (s *Server) describeForGuard(ctx context.Context, changes map[string]string
 		}
 		named = append(named, number)
 		if s.host.Keyspace.Databases()[number] == nil {
-			h.Databases = append(h.Databases, guard.Database{Region: s.host.OnDemand[number], Numbers: []int{number}})
+			h.Databases = append(h.Databases, keyloss.Database{Region: s.host.OnDemand[number], Numbers: []int{number}})
 		}
 	}
 	for _, region := range s.host.Keyspace.Regions() {
 		regionStatus := s.host.RegionStatus(region.Name())
-		d := guard.Database{Region: region.Name(), Numbers: s.numbersOf(region.Name()), Keys: int64(regionStatus.Elements), Bytes: regionStatus.Bytes,
+		d := keyloss.Database{Region: region.Name(), Numbers: s.numbersOf(region.Name()), Keys: int64(regionStatus.Elements), Bytes: regionStatus.Bytes,
 			Backed: s.isBacked(region.Name())}
 		// Counting the keys of a tier is slow, so do it only for a database that is being changed.
 		isNamed := slices.ContainsFunc(d.Numbers, func(number int) bool { return slices.Contains(named, number) })
@@ -258,7 +258,7 @@ func (s *Server) describeForGuard(ctx context.Context, changes map[string]string
 
 // estimateTier replaces the size of the keys in memory with an estimate for all keys in the backing
 // tier. It assumes that the keys in memory are of average size.
-func estimateTier(ctx context.Context, region *keyspace.Region, d *guard.Database) error {
+func estimateTier(ctx context.Context, region *keyspace.Region, d *keyloss.Database) error {
 	keys, counted, err := region.CountBacked(ctx)
 	if err != nil || !counted {
 		return err
@@ -291,7 +291,7 @@ func (s *Server) numbersOf(region string) (numbers []int) {
 	return numbers
 }
 
-func (s *Server) guardRemoval(ctx context.Context, r *guard.Removal, save bool) (outcome guard.Outcome, err error) {
+func (s *Server) guardRemoval(ctx context.Context, r *keyloss.Removal, save bool) (outcome keyloss.Outcome, err error) {
 	region := s.host.Keyspace.RegionNamed(r.Region)
 	if region == nil {
 		return outcome, fmt.Errorf("%s is not served to Redis clients", textfmt.Region(r.Region))
@@ -307,7 +307,7 @@ func (s *Server) guardRemoval(ctx context.Context, r *guard.Removal, save bool) 
 	return s.guardPrefix(ctx, region, string(r.Prefix), save)
 }
 
-func (s *Server) guardPrefix(ctx context.Context, region *keyspace.Region, prefix string, save bool) (outcome guard.Outcome, err error) {
+func (s *Server) guardPrefix(ctx context.Context, region *keyspace.Region, prefix string, save bool) (outcome keyloss.Outcome, err error) {
 	keys, err := region.CountPrefix(ctx, prefix)
 	if err != nil {
 		return outcome, err
@@ -320,7 +320,7 @@ func (s *Server) guardPrefix(ctx context.Context, region *keyspace.Region, prefi
 	case keys == 0 && holder == "":
 		return outcome, nil
 	case keys == 0:
-		return guard.Outcome{Effects: []string{"This removes all keys " + removed + "."}, NotKept: "only " + holder + " may have such keys"}, nil
+		return keyloss.Outcome{Effects: []string{"This removes all keys " + removed + "."}, NotKept: "only " + holder + " may have such keys"}, nil
 	}
 	outcome.Effects = []string{fmt.Sprintf("This removes %s %s.", textfmt.Count(keys, "key"), removed)}
 	if holder != "" {
@@ -349,11 +349,11 @@ func (s *Server) otherHolder(status *cache.RegionStatus) string {
 	return ""
 }
 
-func (s *Server) guardFlush(region string) (outcome guard.Outcome) {
+func (s *Server) guardFlush(region string) (outcome keyloss.Outcome) {
 	status := s.host.RegionStatus(region)
 	switch {
 	case s.isBacked(region), len(status.Disks)+len(status.Remotes) > 0:
-		return guard.Outcome{Effects: []string{"This removes all keys from " + textfmt.Region(region) + " and its tier."},
+		return keyloss.Outcome{Effects: []string{"This removes all keys from " + textfmt.Region(region) + " and its tier."},
 			NotKept: "a flush saves nothing for a database with a tier"}
 	case status.Elements == 0:
 		return outcome

@@ -15,7 +15,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/keyspace"
@@ -58,10 +58,10 @@ func (s *Server) FollowSettings() {
 
 // followSettings applies a change of the cluster's settings. A setting that was unset returns to
 // this host's value.
-func (s *Server) followSettings(change shared.Change) {
+func (s *Server) followSettings(change settingstore.Change) {
 	defer s.settingsChanged()
 	for _, e := range change.Entries {
-		name, ok := strings.CutPrefix(e.Name, shared.ConfigPrefix)
+		name, ok := strings.CutPrefix(e.Name, settingstore.ConfigPrefix)
 		if !ok {
 			continue
 		}
@@ -194,7 +194,7 @@ func (s *Server) reportedOptions() map[string]string {
 		"save":               "",
 		"tcp-keepalive":      "15",
 	})
-	for name, value := range s.host.Shared.All(shared.ConfigPrefix) {
+	for name, value := range s.host.Shared.All(settingstore.ConfigPrefix) {
 		if setting.Lookup(name) == setting.DatabaseFsync {
 			all[name] = value
 		}
@@ -229,10 +229,10 @@ func (s *Server) EvictionPolicy(m *cache.MemoryStatus) string {
 }
 
 // StoredSettings returns the settings stored in the cluster, in the form that CONFIG GET shows.
-func StoredSettings(store *shared.Store) map[string]string {
-	stored := store.All(shared.ConfigPrefix)
-	switch rules, ok := store.Get(shared.Password); {
-	case rules == shared.NoPassword:
+func StoredSettings(store *settingstore.Store) map[string]string {
+	stored := store.All(settingstore.ConfigPrefix)
+	switch rules, ok := store.Get(settingstore.Password); {
+	case rules == settingstore.NoPassword:
 		stored["requirepass"] = ""
 	case ok:
 		stored["requirepass"] = "(redacted)"
@@ -252,10 +252,10 @@ func (s *Server) describeSettings() map[string]cache.Setting {
 		switch _, ofCluster := stored[name]; {
 		case setting.CurrentName(name) != name:
 			continue
-		case s.host.Shared.IsProposed(shared.ConfigPrefix + name), row == setting.RequirePass && s.host.Shared.IsProposed(shared.Password):
-			where = shared.ProposedSource
+		case s.host.Shared.IsProposed(settingstore.ConfigPrefix + name), row == setting.RequirePass && s.host.Shared.IsProposed(settingstore.Password):
+			where = settingstore.ProposedSource
 		case ofCluster:
-			where = shared.Source
+			where = settingstore.Source
 		case row == setting.RequirePass && value != "" && s.host.Users.OwnLogin() == "":
 			where = "the flags or files of " + s.host.Users.PasswordHost()
 		case row != nil && row.Scope == setting.Host && value != s.settings.own[name]:
@@ -305,7 +305,7 @@ func (s *Server) comparedSettings() map[string]cache.Setting {
 		row := setting.Lookup(name)
 		switch own, hasFlag := s.host.Directives[name]; {
 		case row == nil, !row.IsComparedInForce(s.host.IsLight()):
-		case row.Published && hasFlag && inForce.Where != shared.Source:
+		case row.Published && hasFlag && inForce.Where != settingstore.Source:
 			compared[name] = own // this host's flag takes effect once it becomes the primary
 		case !row.Published:
 			inForce.Value = cmp.Or(inForce.Value, `""`)

@@ -13,7 +13,7 @@ import (
 	"lateral/internal/cluster/mesh/bus"
 	"lateral/internal/cluster/tlsport"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp/handover"
@@ -21,7 +21,7 @@ import (
 	"lateral/internal/redis/topology"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
-	"lateral/internal/transfer/bulk"
+	"lateral/internal/transfer/bulkload"
 )
 
 // A MemoryLimit gives access to the memory limit of the process.
@@ -77,7 +77,7 @@ type Config struct {
 	// DataLimit returns the part of a memory limit that holds keys. It is required with an Archive.
 	DataLimit func(limit int64) int64
 	// Bulk loads imported files. If it is nil, imports are refused.
-	Bulk bulk.Node
+	Bulk bulkload.Node
 
 	// OnDemand, Exists, ExistsVersion and Vacant are passed to keyspace.Config. They describe the
 	// databases that are opened on first use.
@@ -126,7 +126,7 @@ type Config struct {
 	Notified func(classes string)
 
 	// Shared holds the cluster-wide settings. If it is nil, settings apply only to this server.
-	Shared *shared.Store
+	Shared *settingstore.Store
 	// CompactFiles starts a compaction of the data files. It may be nil.
 	CompactFiles func()
 	// Directives holds the settings from this host's flags and files, and where each was
@@ -183,7 +183,7 @@ func (c Config) withDefaults() Config {
 	}
 	c.AnswerLimit = cmp.Or(c.AnswerLimit, 256<<20)
 	if c.Shared == nil {
-		c.Shared = shared.New(shared.Config{})
+		c.Shared = settingstore.New(settingstore.Config{})
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 )
 
@@ -69,11 +69,11 @@ func (t *Table) droppedPassword() string {
 // passwordToPublish returns the change that HostPasswordSetting needs, if any. As with the eviction
 // flags, the primary's password replaces that of another host, and an ephemeral host publishes only
 // while it is the primary. A light host never publishes.
-func (t *Table) passwordToPublish() []shared.Entry {
+func (t *Table) passwordToPublish() []settingstore.Entry {
 	o, rules := t.replicator, t.OwnLogin()
 	text, exists := t.store.Get(HostPasswordSetting)
 	if rules == "" && exists && text == t.dropped {
-		return []shared.Entry{{Name: HostPasswordSetting, Unset: true}}
+		return []settingstore.Entry{{Name: HostPasswordSetting, Unset: true}}
 	}
 	if rules == "" || o.IsLight() {
 		return nil
@@ -84,7 +84,7 @@ func (t *Table) passwordToPublish() []shared.Entry {
 		return nil
 	}
 	value, _ := json.Marshal(hostPassword{uint64(self.ID), self.Name, rules}) // strings and numbers cannot fail
-	return []shared.Entry{{Name: HostPasswordSetting, Value: string(value)}}
+	return []settingstore.Entry{{Name: HostPasswordSetting, Value: string(value)}}
 }
 
 // PublishPassword keeps HostPasswordSetting up to date until ctx is done.
@@ -93,8 +93,8 @@ func (t *Table) PublishPassword(ctx context.Context) {
 		roleChanged := o.RoleChanged()
 		var retry <-chan time.Time
 		if o.Reads.HasLease() && len(t.passwordToPublish()) > 0 {
-			attempt, cancel := context.WithTimeout(ctx, shared.ChangeTimeout)
-			err := t.store.Change(attempt, func() ([]shared.Entry, error) { return t.passwordToPublish(), nil })
+			attempt, cancel := context.WithTimeout(ctx, settingstore.ChangeTimeout)
+			err := t.store.Change(attempt, func() ([]settingstore.Entry, error) { return t.passwordToPublish(), nil })
 			cancel()
 			if err != nil {
 				t.log.Debug("this host's password is not published yet", "error", err)

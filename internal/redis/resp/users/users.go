@@ -20,7 +20,7 @@ import (
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/db/replication"
-	"lateral/internal/db/shared"
+	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/setting"
 )
@@ -65,10 +65,10 @@ func (t *Table) usersOf(a Logins) acl.Users {
 }
 
 // The names of the shared settings that store users. A value holds the encoded rules, or is "" for
-// a deleted user. The default user's passwords are stored in shared.Password, so that changing its other
+// a deleted user. The default user's passwords are stored in settingstore.Password, so that changing its other
 // rules leaves the hosts' password files in force.
 const (
-	accessPrefix = shared.AccessPrefix
+	accessPrefix = settingstore.AccessPrefix
 	UserPrefix   = accessPrefix + "user/"
 	// loadedSetting is present after ACL LOAD. The users in the hosts' own files, except default,
 	// are then ignored.
@@ -122,7 +122,7 @@ type Table struct {
 	Denials acl.Log
 	Changed chan struct{} // signals to one receiver that the users may have changed
 
-	store      *shared.Store
+	store      *settingstore.Store
 	replicator *replication.Replicator // may be nil
 	log        *slog.Logger
 	byName     atomic.Pointer[map[string]*principal] // each map is immutable, and is replaced as a whole
@@ -136,7 +136,7 @@ type Table struct {
 }
 
 // New returns the users of a host. The caller must pass later changes of the store to Follow.
-func New(own Logins, builtIn BuiltIn, store *shared.Store, replicator *replication.Replicator, log *slog.Logger) *Table {
+func New(own Logins, builtIn BuiltIn, store *settingstore.Store, replicator *replication.Replicator, log *slog.Logger) *Table {
 	t := &Table{BuiltIn: builtIn, Owner: &Login{principal: new(principal)}, Changed: make(chan struct{}, 1),
 		store: store, replicator: replicator, log: log, rebuilt: make(chan struct{}, 1), own: own}
 	t.Owner.principal.user.Store(t.unrestricted)
@@ -147,7 +147,7 @@ func New(own Logins, builtIn BuiltIn, store *shared.Store, replicator *replicati
 }
 
 // With returns a private table of the users that this host would have with the given settings.
-func (t *Table) With(draft *shared.Draft) *Table {
+func (t *Table) With(draft *settingstore.Draft) *Table {
 	t.mu.Lock()
 	private := &Table{BuiltIn: t.BuiltIn, store: draft.Store, log: t.log, dropped: t.dropped, own: t.own, decoded: t.decoded}
 	t.mu.Unlock()
@@ -194,9 +194,9 @@ func (t *Table) SetPasswords(p Passwords) {
 // Follow applies a change of the shared settings, and reports whether it concerns the users. If this
 // host has learned of the change late, it may have accepted logins that the cluster would have refused.
 // outdated then holds the users that it has gone by, and is otherwise nil.
-func (t *Table) Follow(c shared.Change) (changed bool, outdated acl.Users) {
+func (t *Table) Follow(c settingstore.Change) (changed bool, outdated acl.Users) {
 	hasEntry := func(prefix string) bool {
-		return slices.ContainsFunc(c.Entries, func(e shared.Entry) bool { return strings.HasPrefix(e.Name, prefix) })
+		return slices.ContainsFunc(c.Entries, func(e settingstore.Entry) bool { return strings.HasPrefix(e.Name, prefix) })
 	}
 	if !hasEntry(accessPrefix) && !hasEntry(HostPasswordSetting) {
 		return false, nil
@@ -270,7 +270,7 @@ func (t *Table) combineLocked(settings map[string]string) acl.Users {
 	}
 	for key, value := range settings {
 		switch name, isUser := strings.CutPrefix(key, UserPrefix); {
-		case key == shared.Password:
+		case key == settingstore.Password:
 			credentials = decode(acl.Default, value)
 		case !isUser:
 		case value == "" && name != acl.Default:
@@ -299,7 +299,7 @@ func (t *Table) decode(name, value string) *acl.User {
 
 // OpensWhenUnset reports whether unsetting the given shared settings would let clients in without a
 // login, which they currently need.
-func (t *Table) OpensWhenUnset(unset []shared.Entry) bool {
+func (t *Table) OpensWhenUnset(unset []settingstore.Entry) bool {
 	settings := t.store.All("")
 	for _, e := range unset {
 		delete(settings, e.Name)
@@ -329,7 +329,7 @@ func (t *Table) Overridden(directives map[string]cache.Setting) (list []cache.Ov
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	add := func(name, where string) {
-		list = append(list, cache.Override{Name: name, Own: cache.Setting{Where: where}, InForce: cache.Setting{Where: shared.Source}})
+		list = append(list, cache.Override{Name: name, Own: cache.Setting{Where: where}, InForce: cache.Setting{Where: settingstore.Source}})
 	}
 	refuses := func(name string, password *acl.Password) bool {
 		u := t.Named(name)
@@ -362,26 +362,26 @@ func hasOnly(u *acl.User, password *acl.Password) bool {
 
 // entriesOf returns the shared settings that store a user. The default user has two: first its
 // passwords, and then its other rules.
-func (t *Table) entriesOf(u *acl.User) []shared.Entry {
+func (t *Table) entriesOf(u *acl.User) []settingstore.Entry {
 	if u.Name == acl.Reader && hasOnly(u, t.ownPasswords().Reader) {
-		return []shared.Entry{{Name: UserPrefix + u.Name, Value: readerFilePrefix + acl.Encode(u.Rules())}}
+		return []settingstore.Entry{{Name: UserPrefix + u.Name, Value: readerFilePrefix + acl.Encode(u.Rules())}}
 	}
 	if u.Name != acl.Default {
-		return []shared.Entry{{Name: UserPrefix + u.Name, Value: acl.Encode(u.Rules())}}
+		return []settingstore.Entry{{Name: UserPrefix + u.Name, Value: acl.Encode(u.Rules())}}
 	}
-	return []shared.Entry{{Name: shared.Password, Value: passwordRules(u)}, {Name: UserPrefix + u.Name, Value: acl.Encode(u.WithPasswords().Rules())}}
+	return []settingstore.Entry{{Name: settingstore.Password, Value: passwordRules(u)}, {Name: UserPrefix + u.Name, Value: acl.Encode(u.WithPasswords().Rules())}}
 }
 
 // passwordRules returns the encoded ACL rules that give a user the passwords of u.
 func passwordRules(u *acl.User) string {
 	if u.NoPassword {
-		return shared.NoPassword
+		return settingstore.NoPassword
 	}
 	return acl.Encode(append([]string{"resetpass"}, u.Hashes("#")...))
 }
 
 // PasswordEntries returns the shared settings that CONFIG SET requirepass stores.
-func (t *Table) PasswordEntries(password string) []shared.Entry {
+func (t *Table) PasswordEntries(password string) []settingstore.Entry {
 	u := t.unrestricted
 	if password != "" {
 		u = u.WithPasswords(sha256.Sum256([]byte(password)))
@@ -420,7 +420,7 @@ func (t *Table) digestOf(users acl.Users, renames acl.Renames) string {
 // EntriesChangedBy returns the shared settings to store after rules have been applied to u. The
 // default user has two entries, one for its passwords and one for everything else; only the entries
 // that the rules affect are returned.
-func (t *Table) EntriesChangedBy(rules []string, u *acl.User) []shared.Entry {
+func (t *Table) EntriesChangedBy(rules []string, u *acl.User) []settingstore.Entry {
 	var passwords, others bool
 	for _, rule := range rules {
 		ofPassword := strings.IndexAny(rule, "><#!") == 0 || strings.EqualFold(rule, "nopass") || strings.EqualFold(rule, "resetpass")
@@ -439,16 +439,16 @@ func (t *Table) EntriesChangedBy(rules []string, u *acl.User) []shared.Entry {
 
 // EntriesForLoad returns the shared settings that replace the current users with the users loaded
 // from a file. As at startup, loading a file never removes the default user's password.
-func (t *Table) EntriesForLoad(loaded acl.Users) (entries []shared.Entry) {
+func (t *Table) EntriesForLoad(loaded acl.Users) (entries []settingstore.Entry) {
 	flags := t.ownPasswords()
 	hasPassword := flags != (Passwords{}) || !t.Named(acl.Default).NoPassword
-	_, passwordIsShared := t.store.Get(shared.Password)
-	entries = append(entries, shared.Entry{Name: loadedSetting})
+	_, passwordIsShared := t.store.Get(settingstore.Password)
+	entries = append(entries, settingstore.Entry{Name: loadedSetting})
 	// Delete the users that are not in the file. An entry with an empty value marks a deletion.
 	for name := range t.All() {
 		builtIn := name == acl.Default || (name == acl.Reader && flags.Reader != nil)
 		if loaded[name] == nil && !builtIn {
-			entries = append(entries, shared.Entry{Name: UserPrefix + name})
+			entries = append(entries, settingstore.Entry{Name: UserPrefix + name})
 		}
 	}
 	for _, u := range loaded {

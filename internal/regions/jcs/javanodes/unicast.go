@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"lateral/internal/cluster/jcs"
-	"lateral/internal/cluster/local"
 	"lateral/internal/cluster/netconn"
+	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/jcs/link"
 )
 
@@ -40,7 +40,7 @@ type unicastState struct {
 
 // announceDirectly sends the announcements that are due. sent is keyed by the nodes' addresses.
 func (j *Side) announceDirectly(now time.Time, sent map[string]unicastState) {
-	network, ok := j.e.Process.Network.(local.DatagramNetwork)
+	network, ok := j.e.Process.Network.(nodeenv.DatagramNetwork)
 	if !ok || !j.e.Group.IsValid() || javaLoopbackOnly(j.e.Config) {
 		return
 	}
@@ -126,7 +126,7 @@ func (j *Side) introduction(g *jcs.Generation, addr string, regions []string) []
 // Introduce implements remembered.Java. Multicast still works within a host, so it announces the peers to the
 // JCS 1.3 nodes of this host on the peers' behalf.
 func (j *Side) Introduce(addrs []string) {
-	network, ok := j.e.Process.Network.(local.DatagramNetwork)
+	network, ok := j.e.Process.Network.(nodeenv.DatagramNetwork)
 	nodes := j.Links.Discovered()
 	i := slices.IndexFunc(nodes, func(n link.DiscoveredNode) bool {
 		return n.Gen.Family == jcs.JCS13.Family && n.Local != nil && j.e.Process.HasIP(netconn.IP(n.Addr).String())
