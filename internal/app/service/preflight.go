@@ -8,9 +8,9 @@ import (
 	"log/slog"
 	"slices"
 
+	"lateral/internal/app/web"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
-	"lateral/internal/base/servicename"
 	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/membership"
 	"lateral/internal/engine"
@@ -47,7 +47,7 @@ func (o *Options) OpenCredentials() error {
 func (o *Options) CheckFlags() error {
 	_, levelErr := o.readLevel()
 	_, pollErr := busyPollTime(o.BusyPoll, 0)
-	return cmp.Or(servicename.Check(o.Service), levelErr, pollErr)
+	return cmp.Or(web.CheckServiceName(o.Service), levelErr, pollErr)
 }
 
 // BackupDir returns the value of backup-dir, or "".

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/base/servicename"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/ops/sysinfo"
 )
@@ -42,7 +41,7 @@ func SocketPath(dir, service string) string { return filepath.Join(dir, service+
 // Only this user can connect to the socket. If a service with that name is already running, the
 // error is a *Failure that wraps ErrRunning and includes the service's PID.
 func Listen(dir, service string) (net.Listener, error) {
-	if err := servicename.Check(service); err != nil {
+	if err := CheckServiceName(service); err != nil {
 		return nil, err
 	}
 	path := SocketPath(dir, service)
@@ -101,7 +100,7 @@ func Discover(dir string) ([]*Client, error) {
 	var cs []*Client
 	for _, p := range paths {
 		name := strings.TrimSuffix(filepath.Base(p), socketSuffix)
-		if servicename.Check(name) != nil {
+		if CheckServiceName(name) != nil {
 			continue
 		}
 		switch _, err := sysinfo.ProbeUnixSocket(p); {

@@ -10,7 +10,6 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
-	"lateral/internal/base/quorum"
 	"lateral/internal/base/textfmt"
 )
 
@@ -122,7 +121,7 @@ func upcomingVotes(o *cache.OrderStatus) voteCounts {
 			running++
 		}
 	}
-	votes, all := votesOf(o), quorum.MaxVotes(permanent, running)
+	votes, all := votesOf(o), cache.MaxVotes(permanent, running)
 	if all > votes.all {
 		votes.all, votes.missing = all, max(all-running, 0)
 	}

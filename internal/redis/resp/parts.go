@@ -12,7 +12,6 @@ import (
 
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/resp/info"
-	"lateral/internal/redis/resp/outputlimit"
 	"lateral/internal/redis/resp/pubsub"
 	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
@@ -42,7 +41,7 @@ func (all connections) ApplySetting(row *setting.Setting, v setting.Value) {
 	case setting.TrackedKeys:
 		s.pubsub.SetTrackingMemory(s.limits.Load().tracking)
 	case setting.OutputLimits:
-		limits, _ := outputlimit.Classes{}.With(v.Text) // the value has been validated
+		limits, _ := setting.ClassOutputLimits{}.With(v.Text) // the value has been validated
 		s.outputLimits.Store(limits)
 	case setting.Notify:
 		s.pubsub.SetClasses(v.Text)

@@ -25,11 +25,11 @@ import (
 	"lateral/internal/redis/resp/handover"
 	"lateral/internal/redis/resp/host"
 	"lateral/internal/redis/resp/info"
-	"lateral/internal/redis/resp/outputlimit"
 	"lateral/internal/redis/resp/pubsub"
 	"lateral/internal/redis/resp/restart"
 	"lateral/internal/redis/resp/stats"
 	"lateral/internal/redis/resp/users"
+	"lateral/internal/redis/setting"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/passthrough"
 )
@@ -91,8 +91,8 @@ type Server struct {
 
 	limits       atomic.Pointer[limits] // set by New
 	budget       bufferBudget
-	outputLimits atomic.Pointer[outputlimit.Classes] // set by New
-	unread       atomic.Int64                        // bytes of output that clients have not read yet, in total
+	outputLimits atomic.Pointer[setting.ClassOutputLimits] // set by New
+	unread       atomic.Int64                              // bytes of output that clients have not read yet, in total
 
 	paused      atomic.Pointer[pause] // the active CLIENT PAUSE, or nil
 	monitors    monitors

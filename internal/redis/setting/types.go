@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 
-	"lateral/internal/redis/resp/outputlimit"
 	"lateral/internal/storage/eviction"
 )
 
@@ -117,7 +116,7 @@ var (
 		return Value{Text: formatClasses(chosen)}, err
 	}}
 	outputLimits = Type{Placeholder: "LIMITS", Several: true, cumulative: true, Parse: func(text string) (Value, error) {
-		limits, err := outputlimit.Classes{}.With(text)
+		limits, err := ClassOutputLimits{}.With(text)
 		if err != nil {
 			return Value{}, err
 		}

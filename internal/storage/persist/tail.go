@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"lateral/internal/base/burst"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/store"
 )
 
 const (
@@ -61,7 +61,7 @@ type tail struct {
 	failedAt  time.Time
 	checkedAt time.Time // when closeDeleted last looked for the files
 	buf       []byte
-	trimmer   burst.Trimmer[byte]
+	trimmer   store.BufferTrimmer[byte]
 }
 
 type tailFile struct {

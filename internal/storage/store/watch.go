@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"lateral/internal/base/borrow"
-	"lateral/internal/base/burst"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 )
@@ -59,7 +58,7 @@ type Watcher struct {
 	wake     chan struct{} // capacity 1; signalled when an event is queued
 	spare    []cache.Event // the slice that Take returned last, reused as the next queue
 
-	spareTrimmer, queueTrimmer burst.Trimmer[cache.Event] // used only by Take
+	spareTrimmer, queueTrimmer BufferTrimmer[cache.Event] // used only by Take
 
 	mu    sync.Mutex // guards queue; no other lock is taken under it
 	queue []cache.Event

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"slices"
 
-	"lateral/internal/base/quorum"
+	"lateral/internal/base/cache"
 )
 
 // assignVotes decides which hosts vote in a view that is being built. It gives out as many votes as
@@ -46,7 +46,7 @@ func (m *Machine) assignVotes(next *View) {
 			prefer(b.Votes, a.Votes),
 		)
 	})
-	seats := quorum.MaxVotes(len(candidates), staying)
+	seats := cache.MaxVotes(len(candidates), staying)
 	if lasting == 1 {
 		seats = min(seats, 3)
 	}

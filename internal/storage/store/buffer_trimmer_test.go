@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package burst
+package store
 
 import (
 	"testing"
@@ -11,7 +11,7 @@ import (
 func TestLargeBufferIsDroppedAfterBurst(t *testing.T) {
 	const small, large = 100, 1000
 	synctest.Test(t, func(t *testing.T) {
-		var trimmer Trimmer[byte]
+		var trimmer BufferTrimmer[byte]
 		for _, c := range []struct {
 			name             string
 			after            time.Duration
@@ -19,7 +19,7 @@ func TestLargeBufferIsDroppedAfterBurst(t *testing.T) {
 		}{
 			{"a small buffer", time.Hour, 1, small, small},
 			{"a burst", time.Hour, large / 2, large, large},
-			{"a pause in it", keptFor, 1, large, large},
+			{"a pause in it", oversizedKeptFor, 1, large, large},
 			{"its end", time.Millisecond, 1, large, 0},
 		} {
 			trimmer.neededAt = trimmer.neededAt.Add(-c.after)

@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package quorum has the rule for how many hosts vote. The primary assigns votes by this rule, and
-// status uses it to predict which failures the cluster survives.
-package quorum
+package cache
+
+// The primary assigns votes by the rule in this file, and status uses the rule to predict which failures the
+// cluster survives.
 
 // maxVoters limits the heartbeat traffic, since all voters send heartbeats to each other.
 const maxVoters = 7

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package outputlimit parses and formats the value of Redis's client-output-buffer-limit setting.
-package outputlimit
+package setting
 
 import (
 	"errors"
@@ -13,23 +12,25 @@ import (
 	"lateral/internal/storage/eviction"
 )
 
-// A Limit is the output limit of one class of clients. A client is closed if it has Hard bytes
+// This file parses and formats the value of client-output-buffer-limit.
+
+// A ClassOutputLimit is the output limit of one class of clients. A client is closed if it has Hard bytes
 // unread, or Soft bytes for more than Seconds. A size of 0 means no limit.
-type Limit struct{ Hard, Soft, Seconds int64 }
+type ClassOutputLimit struct{ Hard, Soft, Seconds int64 }
 
-// Classes holds a limit for each class of clients.
-type Classes struct{ Normal, Replica, PubSub Limit }
+// ClassOutputLimits holds a limit for each class of clients.
+type ClassOutputLimits struct{ Normal, Replica, PubSub ClassOutputLimit }
 
-func (l Limit) String() string { return fmt.Sprint(l.Hard, l.Soft, l.Seconds) }
+func (l ClassOutputLimit) String() string { return fmt.Sprint(l.Hard, l.Soft, l.Seconds) }
 
-func (c Classes) String() string {
+func (c ClassOutputLimits) String() string {
 	return fmt.Sprintf("normal %v slave %v pubsub %v", c.Normal, c.Replica, c.PubSub)
 }
 
 // With returns a copy of c in which the classes listed in text are replaced. An example of text is
 // "pubsub 32mb 8mb 60".
-func (c Classes) With(text string) (*Classes, error) {
-	byName := map[string]*Limit{"normal": &c.Normal, "slave": &c.Replica, "replica": &c.Replica, "pubsub": &c.PubSub}
+func (c ClassOutputLimits) With(text string) (*ClassOutputLimits, error) {
+	byName := map[string]*ClassOutputLimit{"normal": &c.Normal, "slave": &c.Replica, "replica": &c.Replica, "pubsub": &c.PubSub}
 	for words := range slices.Chunk(strings.Fields(strings.ToLower(text)), 4) {
 		if len(words) != 4 {
 			return nil, errors.New("each class needs a hard limit, a soft limit and its seconds")
@@ -41,7 +42,7 @@ func (c Classes) With(text string) (*Classes, error) {
 		hard, errHard := eviction.ParseSize(words[1])
 		soft, errSoft := eviction.ParseSize(words[2])
 		seconds, err := strconv.ParseUint(words[3], 10, 31)
-		*class = Limit{hard, soft, int64(seconds)}
+		*class = ClassOutputLimit{hard, soft, int64(seconds)}
 		if errors.Join(errHard, errSoft, err) != nil {
 			return nil, errors.New("write two sizes and a number of seconds, such as 32mb 8mb 60")
 		}
