@@ -327,7 +327,7 @@ func runClientKill(c *client, args [][]byte) (err error) {
 // client may have logged in again before that. The caller's own connection was decided by the first run.
 func repeatKills(c *client, queued []command.Request) {
 	for _, q := range queued {
-		if q.Command.Has(command.NoPause) && len(q.Args) > 3 && wire.IsWord(q.Args[1], "kill") {
+		if q.Command.Has(command.NoPause) && q.Command.Has(command.Container) && len(q.Args) > 3 && wire.IsWord(q.Args[1], "kill") {
 			// The reply of EXEC is written already, and has the errors of the first run.
 			hostAction(killClients).runOnAllHosts(c, "kill", append(slices.Clip(q.Args[2:]), []byte("skipme"), []byte("yes")))
 		}
