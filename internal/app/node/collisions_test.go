@@ -283,8 +283,12 @@ func TestCollisionsAreReported(t *testing.T) {
 			}
 		}
 		loss := func() health.Tile { return r.nodes[0].History().Health(t.Context()).Tiles[2] } // data loss status of the node that wrote first
-		if tile := loss(); tile.Level != health.Failure || !strings.Contains(tile.Detail, "lock (lock:*)") || !strings.Contains(tile.Detail, line) {
-			t.Errorf("health tile = %+v, want a failure with the prefix and the suggested setting", tile)
+		if tile := loss(); tile.Level != health.Failure || !strings.Contains(tile.Detail, "lock (lock:*)") {
+			t.Errorf("health tile = %+v, want a failure with the prefix", tile)
+		}
+		problems := r.nodes[0].History().Health(t.Context()).Status.Problems
+		if !slices.ContainsFunc(problems, func(p health.Problem) bool { return p.Code == health.Colliding && strings.Contains(p.Remedy, line) }) {
+			t.Errorf("the dashboard's problems = %+v, want the collision with the suggested setting", problems)
 		}
 		time.Sleep(time.Hour)
 		if tile := loss(); tile.Level != health.OK {
