@@ -35,7 +35,7 @@ type View struct {
 	// Stable has one sentence per endpoint, which says up to when all members have all changes.
 	Stable []string `json:"stable"`
 
-	// Problems holds the conditions that the services of this host have or see, including those of level OK.
+	// Problems holds the health conditions that this host's services report, even if their level is OK.
 	Problems []health.Problem `json:"problems,omitempty"`
 	Notes    []string         `json:"notes,omitempty"` // facts about tiers and Java nodes
 

@@ -28,8 +28,8 @@ type progress struct {
 	// Awaits lists the hosts that a host without files waits for.
 	Awaits []string `json:"awaits,omitempty"`
 	// At stageDone, Imported describes the log that was imported, and Forced is set if an operator has
-	// given up all other copies. Release e2c1e59c kept both at stageWaiting if a rollback had undone
-	// that import.
+	// discarded all other replicas. A file of release e2c1e59c may also have both fields at stageWaiting,
+	// if a rollback has undone the import.
 	Imported summary `json:"imported,omitzero"`
 	Forced   bool    `json:"forced,omitempty"`
 }

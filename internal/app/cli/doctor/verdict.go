@@ -24,8 +24,8 @@ func verdictOf(ctx context.Context, answers []inspect.Answer) *health.Status {
 // minWarningAge is how long a sampled warning, such as slow requests, must have lasted to be listed.
 const minWarningAge = 10 * time.Second
 
-// faultsIn returns the problems of a verdict that concern this host, and those of its warnings that
-// point to a lasting fault.
+// faultsIn returns what the doctor reports from a verdict: the problems that concern this host, and the
+// warnings that point to a lasting fault.
 func faultsIn(verdict *health.Status) []health.Problem {
 	isOfOtherHost := func(p health.Problem) bool {
 		reports := func(h health.Host) bool { return h.Self && slices.Contains(p.Hosts, h.Name) }
