@@ -72,9 +72,10 @@ func (t Transaction) runShared(f func()) (final bool) {
 	if table == nil {
 		return false
 	}
-	// A removal of many keys that starts after Begin invalidates the read set. One that has started
+	// A removal of many keys that starts after Watch invalidates the read set. One that has started
 	// earlier may be half done.
-	s.readSet.Begin(table)
+	s.readSet.Begin()
+	s.readSet.Watch(table)
 	if s.selected.db.Base.database().Sweeping() {
 		return false
 	}
@@ -107,7 +108,10 @@ func (t Transaction) Shared() bool { return t.s.sharedRun }
 
 // BeforeRead must be called before a transaction that is Shared reads a key, and before the key is
 // passed to WritePermit.NoteRead.
-func (t Transaction) BeforeRead(key []byte) { t.s.readSet.Add(t.s.Key(key).Name) }
+func (t Transaction) BeforeRead(key []byte) {
+	k := t.s.Key(key)
+	t.s.readSet.Add(k.Region.memory.Table, k.Name)
+}
 
 // RequireExclusive returns nil unless the running script is Shared. In that case it stops the script, which
 // then starts again under the exclusive lock.
@@ -122,25 +126,33 @@ func (t Transaction) RequireExclusive() error {
 }
 
 // A ReadCheck finds out whether a single command under the shared lock has seen its keys at one point in time.
+// It also covers keys that are only in a tier, because every write locks its key in the region's table.
 // The zero value checks nothing.
-type ReadCheck struct{ s *Session }
+type ReadCheck struct {
+	s         *Session
+	uncertain bool // a key may change without the read set noticing
+}
 
-// BeginReadCheck starts a check. It returns the zero value if the selected database cannot be checked.
+// BeginReadCheck starts a check.
 func BeginReadCheck(s *Session) ReadCheck {
-	table := readSetTable(s)
-	if table == nil {
-		return ReadCheck{}
-	}
-	s.readSet.Begin(table)
-	return ReadCheck{s}
+	s.readSet.Begin()
+	return ReadCheck{s: s}
 }
 
 // Add must be called for each key, before the command runs.
-func (c ReadCheck) Add(key []byte) {
-	if c.s != nil {
-		c.s.readSet.Add(c.s.Key(key).Name)
+func (c *ReadCheck) Add(key []byte) {
+	k := c.s.Key(key)
+	m := k.Region.memory
+	if m == nil {
+		c.uncertain = true
+		return
+	}
+	c.s.readSet.Add(m.Table, k.Name)
+	// A removal of many keys that has started before the key was added may be half done.
+	if m.Database != nil && m.Database.Sweeping() {
+		c.uncertain = true
 	}
 }
 
 // Changed ends the check, and reports whether a key may have changed since it was added.
-func (c ReadCheck) Changed() bool { return c.s != nil && !c.s.readSet.Unchanged() }
+func (c *ReadCheck) Changed() bool { return c.s != nil && (!c.s.readSet.Unchanged() || c.uncertain) }

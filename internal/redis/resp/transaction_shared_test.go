@@ -16,6 +16,8 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/redistest"
+	"lateral/internal/testutil/respconn"
 	"lateral/internal/testutil/resptest"
 )
 
@@ -134,49 +136,66 @@ func TestSharedScriptFallsBackToExclusiveLock(t *testing.T) {
 	}
 }
 
-// One client increments a and then b, so no point in time has b ahead of a.
+// One client increments a key and then b, so no point in time has b ahead of the first key.
 //
 //ci:race
 func TestReadsOfSeveralKeysSeeOnePointInTime(t *testing.T) {
-	withTwoDatabases(t, 2, func(c *cluster.Cluster) {
-		writer := c.Client(c.AwaitPrimary())
-		writer.Run("SET a 0", "SET b 0")
-		padding := strings.Repeat(" none", 200)
-		reads := [][]string{
-			{"MGET a" + padding + " b"},
-			{"MULTI", "GET a", "MGET" + padding, "GET b", "EXEC"},
-			{"EVAL_RO return{redis.call('GET','a'),redis.call('MGET',unpack(ARGV))[1],redis.call('GET','b')} 0" + padding},
-		}
-		var readers sync.WaitGroup
-		for _, host := range c.Running() {
-			for _, read := range reads {
-				client := c.Client(host)
-				readers.Go(func() {
-					for range 200 {
-						var reply string
-						for _, request := range read {
-							reply = client.Words(request)
-						}
-						words := strings.Fields(strings.Trim(reply, "[]"))
-						var a, b int
-						_, err := fmt.Sscan(strings.ReplaceAll(words[0]+" "+words[len(words)-1], "$", ""), &a, &b)
-						if err != nil || b > a || a > b+1 {
-							t.Errorf("h%d: %.7s read a = %s and b = %s, want b = a or a - 1", host, read[0], words[0], words[len(words)-1])
-							return
-						}
-					}
-				})
-			}
-		}
-		for range 300 {
-			for range 10 {
-				writer.Send("INCR", "a")
-				writer.Send("INCR", "b")
-			}
-			for range 20 {
-				writer.Receive()
-			}
-		}
-		readers.Wait()
+	t.Run("one database", func(t *testing.T) {
+		withTwoDatabases(t, 2, func(c *cluster.Cluster) {
+			expectOnePointInTime(t, "a", c.AwaitPrimary(), c.Running(), c.Client)
+		})
 	})
+	t.Run("two regions of a prefix map", func(t *testing.T) {
+		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+			primary := c.AwaitPrimary()
+			expectOnePointInTime(t, "loc:a", primary, []int{primary}, c.Client)
+		}, withPrefixes)
+	})
+	t.Run("a backing tier", func(t *testing.T) {
+		s := backedSite(t, redistest.Start(t))
+		expectOnePointInTime(t, "a", 0, []int{0, 1}, func(host int) *respconn.Conn { return s.client(host, "0") })
+	})
+}
+
+// expectOnePointInTime increments first and b through one host, and reads both keys on the given hosts meanwhile.
+func expectOnePointInTime(t *testing.T, first string, writesOn int, hosts []int, connect func(host int) *respconn.Conn) {
+	writer := connect(writesOn)
+	writer.Run("SET "+first+" 0", "SET b 0", "SET pad 0")
+	padding := strings.Repeat(" pad", 200)
+	reads := [][]string{
+		{"MGET " + first + padding + " b"},
+		{"MULTI", "GET " + first, "MGET" + padding, "GET b", "EXEC"},
+		{"EVAL_RO return{redis.call('GET','" + first + "'),redis.call('MGET',unpack(ARGV))[1],redis.call('GET','b')} 0" + padding},
+	}
+	var readers sync.WaitGroup
+	for _, host := range hosts {
+		for _, read := range reads {
+			client := connect(host)
+			readers.Go(func() {
+				for range 200 {
+					var reply string
+					for _, request := range read {
+						reply = client.Words(request)
+					}
+					words := strings.Fields(strings.Trim(reply, "[]"))
+					var a, b int
+					_, err := fmt.Sscan(strings.ReplaceAll(words[0]+" "+words[len(words)-1], "$", ""), &a, &b)
+					if err != nil || b > a || a > b+1 {
+						t.Errorf("h%d: %.7s read a = %s and b = %s, want b = a or a - 1", host, read[0], words[0], words[len(words)-1])
+						return
+					}
+				}
+			})
+		}
+	}
+	for range 300 {
+		for range 10 {
+			writer.Send("INCR", first)
+			writer.Send("INCR", "b")
+		}
+		for range 20 {
+			writer.Receive()
+		}
+	}
+	readers.Wait()
 }

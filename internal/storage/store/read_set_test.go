@@ -28,9 +28,10 @@ func TestReadSetNoticesChanges(t *testing.T) {
 		g.put("a", "1")
 		g.put("other", "1")
 		var reads ReadSet
-		reads.Begin(g.Table)
-		reads.Add("a")
-		reads.Add("missing")
+		reads.Begin()
+		reads.Add(g.Table, "a")
+		reads.Add(g.Table, "missing")
+		reads.Add(open(t, Config{Seed: 7, Budget: NewBudget(func() int64 { return base })}).Table, "in another table")
 		tc.act(g)
 		if got := reads.Unchanged(); got != tc.unchanged {
 			t.Errorf("Unchanged after %s = %v, want %v", tc.name, got, tc.unchanged)
