@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/cluster/rawsock"
 )
 
 // Size limits on requests and responses; see the package comment.
@@ -43,7 +44,7 @@ func (f *Front) Serve(ctx context.Context, ln net.Listener, log *slog.Logger) er
 	if ln.Addr().Network() == "unix" {
 		handler = f.Admin()
 	}
-	return f.serve(ctx, ln, handler, log)
+	return f.serve(ctx, rawsock.Direct(ln), handler, log)
 }
 
 // serve serves a handler until ctx is done. The observers are told when a connection changes its state.

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"strings"
 
+	"lateral/internal/cluster/rawsock"
 	"lateral/internal/cluster/secret"
 )
 
@@ -48,7 +49,7 @@ type HandshakeObserver interface {
 // or the listener fails. It then closes the listener, as Serve does. The administrative routes of
 // the Unix socket are not served.
 func (f *Front) ServeTCP(ctx context.Context, ln net.Listener, e Entrance, log *slog.Logger) error {
-	ln = net.Listener(newLimitListener(ln, maxConns, maxConnsPerIP))
+	ln = net.Listener(newLimitListener(rawsock.Direct(ln), maxConns, maxConnsPerIP))
 	if e.TLS != nil {
 		ln = tls.NewListener(ln, e.TLS)
 	}

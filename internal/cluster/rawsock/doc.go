@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package rawsock contains the socket system calls that Lateral makes directly, bypassing package
-// net, for mesh links and RESP clients.
+// net, for mesh links, RESP clients and HTTP clients.
 //
 // A non-blocking socket never blocks in the kernel, so these calls do not notify Go's scheduler.
 // Notifying it would wake the runtime's monitor thread, which hands the processor to another thread
@@ -11,6 +11,7 @@
 //
 //   - [Raw] reads and writes a connection that is registered with Go's poller (conn.go,
 //     raw_linux.go), also under TLS (tls_linux.go).
+//   - [Direct] gives the connections of a listener those reads and writes (direct.go).
 //   - A [Socket] is a connection that is not registered with the poller, for use in an event loop
 //     (socket_linux.go). [Listener] accepts Sockets.
 //   - A [TLSSocket] is a TLS connection over a Socket (tls_socket_linux.go).
