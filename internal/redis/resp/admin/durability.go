@@ -22,11 +22,15 @@ func (s *Server) IsAppendOnly(st *cache.Status) bool {
 	})
 }
 
-// optionsInForce returns the reportedOptions, corrected for the databases that a cache.ccf has made cache
-// regions. Their writes never wait for the disk, whatever appendfsync says.
+// optionsInForce returns the reportedOptions, and the options that need the node's status, which is expensive.
+// Writes to a database that a cache.ccf has made a cache region never wait for the disk, whatever appendfsync says.
 func (s *Server) optionsInForce() map[string]string {
-	all := s.reportedOptions()
-	for _, r := range s.host.NodeStatus().Regions {
+	all, status := s.reportedOptions(), s.host.NodeStatus()
+	all["appendonly"] = "no"
+	if s.IsAppendOnly(status) {
+		all["appendonly"] = "yes"
+	}
+	for _, r := range status.Regions {
 		if coherence.Mode(r.Mode).IsDatabase() {
 			continue
 		}

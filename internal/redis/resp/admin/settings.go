@@ -171,16 +171,12 @@ func (s *Server) reportedOptions() map[string]string {
 	if s.host.ClusterEnabled {
 		clusterEnabled = "yes"
 	}
-	memory, appendOnly := s.host.MemoryStatus(), "no"
-	if s.IsAppendOnly(s.host.NodeStatus()) {
-		appendOnly = "yes"
-	}
+	memory := s.host.MemoryStatus()
 	// Add the options whose effective value the server computes, and the Redis options that cannot
 	// be set.
 	maps.Copy(all, map[string]string{
 		"aclfile":            s.host.Logins.File,
 		"acllog-max-len":     strconv.FormatInt(s.host.Users.Denials.Limit.Load(), 10),
-		"appendonly":         appendOnly,
 		"cluster-enabled":    clusterEnabled,
 		"databases":          strconv.Itoa(s.countDatabases()),
 		"dbfilename":         dumpFile,
