@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
@@ -128,13 +129,13 @@ var redisLogLevels = map[string]string{"info": "notice", "warn": "warning", "err
 
 // isUnchanged reports whether a request sets appendonly or loglevel to its current value, as setup
 // scripts do. Other startup-only settings are refused, because Redis may act on an unchanged value.
-func isUnchanged(name, wanted, current string) bool {
+func isUnchanged(name, wanted string, current func() map[string]string) bool {
 	row := setting.Lookup(name)
 	if row != setting.AppendOnly && row != setting.LogLevel {
 		return false
 	}
 	value, err := row.Type.Parse(wanted)
-	return err == nil && value.Text == current
+	return err == nil && value.Text == current()[name]
 }
 
 // runConfigSet implements CONFIG SET. It changes all the options or none.
@@ -143,18 +144,18 @@ func runConfigSet(c *Client, pairs [][]byte) (err error) {
 		return command.ErrSyntax
 	}
 	var own [][]byte
-	values, current := map[*setting.RedisOnly]string{}, c.server.allOptions()
+	values, current := map[*setting.RedisOnly]string{}, sync.OnceValue(c.server.allOptions) // few settings need the current values
 	for pair := range slices.Chunk(pairs, 2) {
 		name := settingName(pair[0])
 		row := setting.RedisOnlySettings[name]
 		switch _, repeated := values[row]; {
-		case isUnchanged(name, string(pair[1]), current[name]):
+		case isUnchanged(name, string(pair[1]), current):
 		case row == nil:
 			own = append(own, pair...)
 		case repeated:
 			err = errors.New("duplicate parameter")
 		default:
-			values[row], err = row.Parse(string(pair[1]), current[name])
+			values[row], err = row.Parse(string(pair[1]), current()[name])
 		}
 		if err != nil {
 			return settingError(name, err)
