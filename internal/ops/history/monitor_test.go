@@ -229,3 +229,20 @@ func TestStartIsNoFailureOfTheOtherHosts(t *testing.T) {
 		}
 	}
 }
+
+// The seconds that a killed member had not backed up yet are a gap in the plots, and not a drop to zero.
+func TestLostSecondsOfAKilledMemberAreAGap(t *testing.T) {
+	writes, down := seriesKey{metric: metricWrites}, seriesKey{metricDown, "web1"}
+	for name, c := range map[string]struct{ recorded, down, want []float32 }{
+		"a kill":                 {[]float32{2, 2, 1, 1, 1}, []float32{0, 0, 0, 0, 1}, []float32{9, 9, NoData, NoData, 5}},
+		"a clean stop":           {[]float32{2, 2, 1, 1, 1}, []float32{0, 0, 0, 0, 0}, []float32{9, 9, 0, 0, 5}},
+		"a cut link":             {[]float32{2, 2, 2, 2, 2}, []float32{0, 0, 0, 0, 1}, []float32{9, 9, 0, 0, 5}},
+		"a much earlier absence": {[]float32{2, 1, 1, 1, 1}, []float32{0, 0, 0, 0, 1}, []float32{9, 9, 0, 0, 5}},
+	} {
+		p := plotter{seriesTable{writes: {9, 9, 0, 0, 5}, down: c.down}, c.recorded}
+		p.hideLostPoints(2)
+		if got := p.line("writes", p.sum(metricWrites)).Values; !slices.Equal(got, c.want) {
+			t.Errorf("writes after %s = %v, want %v", name, got, c.want)
+		}
+	}
+}

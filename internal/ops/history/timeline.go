@@ -163,6 +163,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	nouns := health.NounsOf(m.nodeStatus())
 	out.Members, out.Events, out.Notes = slices.Compact(out.Members), dropRepeatedPrimaryEvents(mergeFindings(out.Events, nouns)), absent.notes()
 	p := plotter{sum, sum.total(metricUp, q.Points)}
+	p.hideLostPoints(int(backupEvery/time.Second/time.Duration(q.Step)) + 1)
 	out.Charts, out.Latency = charts(p, s.Overview, nouns), p.recentLatency(q.Step)
 	return out, nil
 }
@@ -204,6 +205,25 @@ func charts(p plotter, overview bool, nouns textfmt.Nouns) []Chart {
 type plotter struct {
 	seriesTable
 	recorded []float32 // the number of members that were recording at each point
+}
+
+// hideLostPoints marks the points as unrecorded whose measurements were lost with a member that crashed. Its
+// history ends at its last backup, up to most points before the others miss it. A sum would look like a
+// drop in the load there.
+func (p plotter) hideLostPoints(most int) {
+	down := p.sum(metricDown)
+	for missed := 1; missed < len(down); missed++ {
+		if down[missed] == 0 || down[missed-1] > 0 {
+			continue
+		}
+		// Go back to the last point at which more members were recording.
+		for last := missed - 1; last >= max(missed-1-most, 0) && down[last] == 0; last-- {
+			if p.recorded[last] >= p.recorded[missed]+1 {
+				clear(p.recorded[last+1 : missed])
+				break
+			}
+		}
+	}
 }
 
 func (p plotter) sum(m metric) []float32 { return p.total(m, len(p.recorded)) }
