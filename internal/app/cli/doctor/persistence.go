@@ -9,17 +9,11 @@ import (
 	"runtime"
 
 	"lateral/internal/app/cli/preflight"
-	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/ops/doctor"
 	"lateral/internal/ops/inspect"
-	"lateral/internal/storage/vfs"
 )
-
-// logHeadroom is how many bytes the log of a busy service grows beyond the size of its data before
-// a snapshot replaces the log.
-const logHeadroom = 64 << 20
 
 // persistence returns the check of the state directories, for the running services and for the
 // services whose flags are known.
@@ -43,7 +37,7 @@ func persistence(running []cache.Status, services ...preflight.Service) doctor.C
 	}}
 }
 
-// directoryFindings checks the permissions and the free space of a service's data directory. It
+// directoryFindings checks the permissions of a service's data directory. It
 // finds nothing if this user cannot access the directory.
 func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor.Finding) {
 	info, err := os.Stat(p.Dir)
@@ -55,17 +49,5 @@ func directoryFindings(service string, p *cache.PersistenceStatus) (out []doctor
 			Why: "other users may be able to read or replace the data, including sessions", Run: []string{"chmod 700 " + textfmt.ShellQuote(p.Dir)},
 			Do: "find out what has changed the mode; the service resets it at each start"})
 	}
-	need := 2*p.Bytes + logHeadroom
-	if free, known := freeBytes(p.Dir); known && free < uint64(need) {
-		out = append(out, doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s has %s free", service, p.Dir, console.Bytes(int64(free))),
-			Why: fmt.Sprintf("the log and the next snapshot may need %s; on a full disk changes stay in memory only", console.Bytes(need)),
-			Do:  "see what fills the file system: df -h " + textfmt.ShellQuote(p.Dir) + "\nor choose another with --dir"})
-	}
 	return out
-}
-
-// freeBytes returns the disk space available to users other than root.
-func freeBytes(dir string) (n uint64, known bool) {
-	free, err := vfs.OS{}.Free(dir)
-	return uint64(free), err == nil && free != vfs.Unlimited
 }

@@ -67,10 +67,7 @@ func sqlWitnessFindings(st *cache.Status, login cache.SQLWitnessHost) []doctor.F
 		return nil // the verdict has the error
 	}
 	f := doctor.Finding{Saw: console.Printable(health.WitnessText(st.Order))}
-	switch {
-	case w.Used && !w.Ready:
-		f.Severity, f.Why, f.Do = doctor.Warning, "a failover needs two hosts that are in sync, and that have both checked the witness", "run lateral status"
-	case login.State == cache.SQLWitnessReachable:
+	if login.State == cache.SQLWitnessReachable {
 		f.Details = []string{"a fresh login has succeeded"}
 	}
 	return []doctor.Finding{f}

@@ -15,6 +15,7 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/engine/tieradmin"
 	"lateral/internal/ops/doctor"
+	"lateral/internal/storage/vfs"
 )
 
 // diskTier returns the check of the disk tiers. It tests their directories.
@@ -49,9 +50,9 @@ func checkDisk(service string, a ccf.Auxiliary) doctor.Finding {
 		return doctor.Finding{Severity: doctor.Warning, Saw: what + ": " + err.Error(), Why: "the regions that use this directory stay in memory",
 			Do: "make it a directory that the service may write: install -d -m 700 -o USER " + d.Path}
 	}
-	free, known := freeBytes(dir)
-	if known && d.MaxBytes > 0 && free < uint64(3*d.MaxBytes) {
-		f := doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s free", what, console.Bytes(int64(free))),
+	free, err := vfs.OS{}.Free(dir)
+	if err == nil && free < 3*d.MaxBytes {
+		f := doctor.Finding{Severity: doctor.Warning, Saw: fmt.Sprintf("%s: %s free", what, console.Bytes(free)),
 			Why: fmt.Sprintf("a region may take %s there (three times MaxDiskBytes); on a full disk its file is discarded repeatedly", console.Bytes(3*d.MaxBytes)),
 			Do:  "see what fills it: du -xah " + textfmt.ShellQuote(dir) + " | sort -h | tail\nor set MaxDiskBytes to at most a third of the free space"}
 		// Suggest a MaxDiskBytes of a quarter of the free space. A region's file may grow to three
