@@ -54,7 +54,9 @@ func TestSizeWithLimit(t *testing.T) {
 		t.Errorf("stats, with 7 hits and 1 miss: %s", got)
 	}
 	f := topFrame{sortColumn: columnOf("bytes")}
-	if top := f.draw(&topSample{nodes: []cache.Status{st}}, nil); !bytes.Contains(top, []byte("2.0 KiB of 3.0 KiB")) {
+	sample := looks(0, 0)
+	sample.nodes = []cache.Status{st}
+	if top := f.draw(sample, nil); !bytes.Contains(top, []byte("2.0 KiB of 3.0 KiB")) {
 		t.Errorf("top lacks 2.0 KiB of 3.0 KiB:\n%s", top)
 	}
 }

@@ -13,7 +13,6 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/app/web"
-	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 )
 
@@ -85,18 +84,15 @@ func (c *topCmd) fetchSample(ctx context.Context) (*topSample, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &topSample{}
+	answers := inspect.Ask(ctx, cs)
+	l := &topSample{nodes: inspect.Statuses(answers), report: inspect.Merge(answers, 0)}
+	l.report.Evaluate(ctx)
 	// The cluster overview is requested from the service with the most links.
 	var best *web.Client
 	most := -1
-	for _, h := range inspect.Ask(ctx, cs) {
-		if h.Err != nil {
-			l.unresponsive = append(l.unresponsive, h.Client.Service)
-			continue
-		}
-		l.nodes = append(l.nodes, h.Status)
-		if n := linkCount(&h.Status); n > most {
-			best, most = h.Client, n
+	for _, a := range answers {
+		if n := linkCount(&a.Status); a.Err == nil && n > most {
+			best, most = a.Client, n
 		}
 	}
 	if best != nil {
@@ -104,7 +100,6 @@ func (c *topCmd) fetchSample(ctx context.Context) (*topSample, error) {
 		c.overview = c.overview.refreshed(ctx, best)
 		l.overview = c.overview
 	}
-	l.mesh = health.Mesh(l.nodes...)
 	return l, nil
 }
 

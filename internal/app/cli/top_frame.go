@@ -91,62 +91,34 @@ func (f *topFrame) draw(now, before *topSample) []byte {
 	return f.crop(s, b.Bytes())
 }
 
-// summary prints one line with the state of the local services and the mesh.
+// summary prints one line with the numbers of links and nodes, and the verdict if there is a problem.
 func (f *topFrame) summary(s *console.Screen, now *topSample) {
-	var at time.Time
-	var unready []string
-	for _, n := range now.nodes {
-		at = n.Now
-		if len(health.Reasons(&n)) > 0 {
-			unready = append(unready, n.Service)
-		}
-	}
 	if len(now.nodes) == 0 {
 		s.Printf("%s\n", s.Paint(console.Red, f.truncate("no service responds")))
 		return
 	}
-	r := inspect.Report{MeshStatus: now.mesh, Nouns: f.nouns}
-	c := console.Green
-	head := at.Format("15:04:05") + "  "
+	r, text := now.report, now.nodes[0].Now.Format("15:04:05")+"  "
 	if f.nouns == textfmt.JCS {
-		head += fmt.Sprintf("nodes here: %d, ", len(now.nodes))
+		text += fmt.Sprintf("nodes here: %d, ", len(now.nodes))
 	}
-	text := head + f.nouns.Either(r.Summary(), r.Counts())
-	if now.mesh.Complete && health.AllStandalone(now.nodes) {
-		text = head + "standalone"
+	if health.AllStandalone(now.nodes) {
+		text += "standalone"
+	} else {
+		text += f.nouns.Either(r.Summary(), r.Counts())
 	}
-	// Append the problems. The worst problem determines the colour of the line.
-	if len(now.unresponsive) > 0 {
-		text += ", unreachable: " + strings.Join(now.unresponsive, ", ")
+	color := console.Green
+	if !r.Healthy {
+		text, color = text+", "+console.Escape(r.Status.Summary), console.Red
 	}
-	if len(unready) > 0 {
-		text += ", not ready: " + strings.Join(unready, ", ")
-		c = console.Yellow
-	}
-	if h := now.overview; h != nil && now.mesh.Complete && len(h.health.Status.Problems) > 0 {
-		text, c = text+", "+console.Escape(h.health.Status.Summary), console.Red
-	}
-	if !now.mesh.Complete || len(now.unresponsive) > 0 {
-		c = console.Red
-	}
-	s.Printf("%s\n", s.Paint(c, f.truncate(text)))
+	s.Printf("%s\n", s.Paint(color, f.truncate(text)))
 }
 
 // persistence prints a line for each service that keeps regions on disk.
 func (f *topFrame) persistence(s *console.Screen, now *topSample) {
 	for _, n := range now.nodes {
-		p := n.Persistence
-		if p == nil {
-			continue
+		if n.Persistence != nil {
+			s.Printf("%s\n", s.Paint(console.Faint, f.truncate(console.Printable(n.Service+" on disk: "+inspect.PersistenceText(n.Persistence, n.Now)))))
 		}
-		color, text := console.Faint, inspect.PersistenceText(p, n.Now)
-		switch {
-		case len(p.Problems) > 0:
-			color, text = console.Red, p.Problems[0]
-		case len(p.Warnings) > 0:
-			color, text = console.Yellow, p.Warnings[0]
-		}
-		s.Printf("%s\n", s.Paint(color, f.truncate(console.Printable(n.Service+" on disk: "+text))))
 	}
 }
 

@@ -77,8 +77,8 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 		cells = 60
 	}
 	t := &console.Table{Head: []string{"cluster", "now", "last hour", "peak", "detail"}, Right: map[int]bool{3: true}}
-	h.health.Require(now.mesh.Complete)
 	for _, tile := range h.health.Tiles {
+		tile = tile.Showing(now.report.Status)
 		i := slices.IndexFunc(h.timeline.Charts, func(c history.Chart) bool { return c.ID == tile.Topic })
 		if i < 0 {
 			continue
@@ -93,7 +93,7 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 	if l := h.timeline.Latency; l != nil {
 		s.Printf("%s\n", f.truncate("request latency in the last minute: p50 "+history.Seconds.Format(l.P50)+", p99 "+history.Seconds.Format(l.P99)))
 	}
-	if all := slices.Concat(h.health.Status.Distinct()); len(all) > 0 {
+	if all := slices.Concat(now.report.Status.Distinct()); len(all) > 0 {
 		line(levelCells[all[0].Level].Color, all[0].Text+": "+all[0].RemedyLine())
 	}
 	for _, note := range h.health.Notes {

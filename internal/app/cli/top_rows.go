@@ -18,10 +18,9 @@ import (
 
 // A topSample is the status of the local services at one moment.
 type topSample struct {
-	nodes        []cache.Status
-	unresponsive []string // services that did not answer
-	mesh         cache.MeshStatus
-	overview     *clusterOverview // nil if no service answered
+	nodes    []cache.Status
+	report   *inspect.Report  // with the verdict that lateral status shows; nil if no service runs
+	overview *clusterOverview // nil if no service answered
 }
 
 // A topRow is one region of one service in the table of lateral top.

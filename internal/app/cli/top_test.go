@@ -15,13 +15,17 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
+	"lateral/internal/base/textfmt"
+	"lateral/internal/ops/health"
+	"lateral/internal/ops/inspect"
 )
 
 // looks returns fake input for lateral top: the status of two services at the given time, with counters proportional
 // to n.
 func looks(at time.Duration, n uint64) *topSample {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC).Add(at)
-	l := &topSample{mesh: cache.MeshStatus{Complete: true, Expected: 1, Present: 1, Nodes: 2}}
+	links := cache.MeshStatus{Complete: true, Expected: 1, Present: 1, Nodes: 2}
+	l := &topSample{report: &inspect.Report{MeshStatus: links, Healthy: true, Status: &health.Status{Healthy: true}}}
 	for i, service := range []string{"groupware", "admindaemon"} {
 		st := cache.Status{Service: service, Node: service, Now: now}
 		for j, region := range []string{"User", "SessionCache", "OXFolderCache"} {
@@ -98,13 +102,13 @@ func TestTopFits(t *testing.T) {
 	}
 }
 
-// The first line of lateral top reports an incomplete mesh and unreachable or unready services, in red.
+// The first line of lateral top shows the verdict of an unhealthy cluster in red, even if all links are up.
 func TestTopSummary(t *testing.T) {
 	l := looks(0, 0)
-	l.mesh.Complete, l.unresponsive, l.nodes[0].Stopping = false, []string{"web"}, true
+	l.report.Healthy, l.report.Status.Summary = false, "unhealthy: web does not respond"
 	f := topFrame{sortColumn: columnOf("gets"), colours: true}
 	line, _, _ := strings.Cut(string(f.draw(l, nil)), "\n")
-	if want := "\x1b[31m12:00:00  nodes here: 2, mesh incomplete: 1 of 1 links, 2 nodes, unreachable: web, not ready: groupware\x1b[0m"; line != want {
+	if want := "\x1b[31m12:00:00  nodes here: 2, mesh complete: 1 of 1 links, 2 nodes, unhealthy: web does not respond\x1b[0m"; line != want {
 		t.Errorf("%q, want %q", line, want)
 	}
 	if line := string(f.draw(&topSample{}, nil)); !strings.HasPrefix(line, "\x1b[31mno service responds\x1b[0m\n") {
@@ -238,6 +242,7 @@ func TestTopDisputes(t *testing.T) {
 func TestTopSpeaksOfDatabases(t *testing.T) {
 	l := looks(0, 0)
 	l.nodes = []cache.Status{{Service: "lateral", Regions: []cache.RegionStatus{{Region: "RespDB0", Mode: "ordered", Ready: true}}}}
+	l.report.Nouns = textfmt.Redis
 	f := topFrame{sortColumn: columnOf("gets"), keys: true}
 	text := string(f.draw(l, nil))
 	if word := regexp.MustCompile(`mesh|egion|RespDB|lements`).FindString(text); word != "" || !strings.Contains(text, "1 of 1 links, 2 hosts") {
