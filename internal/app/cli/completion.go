@@ -15,6 +15,8 @@ import (
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
 	"lateral/internal/redis/setting"
+	"lateral/internal/transfer/archive/archiveclient"
+	"lateral/internal/transfer/respclient"
 )
 
 type completionCmd struct {
@@ -23,7 +25,7 @@ type completionCmd struct {
 
 func (*completionCmd) Help() string {
 	return `The script completes commands, flags, their values, and the names of settings,
-hosts, services and databases. The .deb and .rpm packages install it for all users.
+hosts, services, databases and backups. The .deb and .rpm packages install it for all users.
 
 Examples:
 
@@ -114,30 +116,46 @@ func (c *completeCmd) Run(ctx context.Context, s *console.Streams) error {
 	if len(words) == 0 {
 		words = []string{""}
 	}
-	t := &partialLine{node: newParser(&commands{}).Model.Node, words: words, localNames: func() map[string][]string { return c.localNames(ctx, words) }}
+	// Ask the services in the --runtime-dir that has been typed, if there is one.
+	for i, w := range words {
+		if dir, ok := strings.CutPrefix(w, "--runtime-dir="); ok {
+			c.RuntimeDir = dir
+		} else if w == "--runtime-dir" && i+1 < len(words) {
+			c.RuntimeDir = words[i+1]
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
+	defer cancel()
+	t := &partialLine{node: newParser(&commands{}).Model.Node, words: words,
+		localNames: func() map[string][]string { return c.localNames(ctx) }, restorePoints: func() []string { return c.restorePoints(ctx) }}
 	for _, o := range t.candidates() {
 		s.Out.Printf("%s\n", o)
 	}
 	return nil
 }
 
-// localNames returns the names that the services of this host know, by the kinds "service",
-// "database" and "host". It honours a --runtime-dir among the words typed so far.
-func (c *completeCmd) localNames(ctx context.Context, words []string) map[string][]string {
-	p := c.Locator
-	for i, w := range words {
-		if dir, ok := strings.CutPrefix(w, "--runtime-dir="); ok {
-			p.RuntimeDir = dir
-		} else if w == "--runtime-dir" && i+1 < len(words) {
-			p.RuntimeDir = words[i+1]
-		}
-	}
-	cs, err := p.Services("")
+// restorePoints returns the names that lateral restore lists, or nil if they are unknown.
+func (c *completeCmd) restorePoints(ctx context.Context) (names []string) {
+	raw, err := (&inspect.Selector{Locator: c.Locator}).DialRESP(ctx)
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, completionTimeout)
-	defer cancel()
+	client := archiveclient.Client{Conn: respclient.New(raw, completionTimeout)}
+	defer client.Conn.Close()
+	entries, _, _ := client.List() // a completion cannot show an error
+	for _, e := range entries {
+		names = append(names, e.Name)
+	}
+	return names
+}
+
+// localNames returns the names that the services of this host know, by the kinds "service",
+// "database" and "host".
+func (c *completeCmd) localNames(ctx context.Context) map[string][]string {
+	cs, err := c.Services("")
+	if err != nil {
+		return nil
+	}
 	names := map[string][]string{}
 	for _, a := range inspect.Ask(ctx, cs) {
 		names["service"] = append(names["service"], a.Client.Service)
@@ -165,9 +183,10 @@ func formatCandidate(word, meaning string) string {
 // A partialLine is a command line that is being completed. words holds the words after the program
 // name. The last word, which may be empty, is the word to complete.
 type partialLine struct {
-	node       *kong.Node // the command parsed so far
-	words      []string
-	localNames func() map[string][]string
+	node          *kong.Node // the command parsed so far
+	words         []string
+	localNames    func() map[string][]string
+	restorePoints func() []string
 
 	flag *kong.Flag // flag whose value comes next, or nil
 	args int        // positional arguments seen so far
@@ -285,7 +304,7 @@ func (t *partialLine) commandCandidates(start string) (out []string) {
 }
 
 // valueCandidates returns the known values of a flag or argument that begin with the typed prefix:
-// enum values, file names, services, regions, hosts or settings. flagPart, such as "--log=", is prepended to each
+// enum values, file names, services, regions, hosts, backups or settings. flagPart, such as "--log=", is prepended to each
 // candidate.
 func (t *partialLine) valueCandidates(v *kong.Value, flagPart, prefix string) (out []string) {
 	var list []string
@@ -306,6 +325,8 @@ func (t *partialLine) valueCandidates(v *kong.Value, flagPart, prefix string) (o
 		list = t.localNames()["database"]
 	case kind == "host" && v.Flag == nil:
 		list = t.localNames()[kind]
+	case kind == "name" && t.node.Name == "restore":
+		list, out = t.restorePoints(), []string{":files"}
 	case kind == "name" && t.node.Parent.Name == "config":
 		for _, s := range setting.All() {
 			if !s.PerDatabase() {

@@ -52,11 +52,14 @@ func TestCompletionCandidates(t *testing.T) {
 		"remove w":                          "web1 web2",
 		"config set backup-e":               "backup-every",
 		"config set backup-every ":          "",
+		"restore ":                          ":files backup-1 flush-2",
+		"restore fl":                        ":files flush-2",
 		"keygen ":                           ":files",
 		"version ":                          "",
 	} {
 		cli := commands{}
 		ty := &partialLine{node: newParser(&cli).Model.Node, words: strings.Split(line, " "),
+			restorePoints: func() []string { return []string{"backup-1", "flush-2"} },
 			localNames: func() map[string][]string {
 				return map[string][]string{"service": {"admin", "groupware"}, "database": {"SessionCache", "User"}, "host": {"web1", "web2"}}
 			}}
