@@ -63,7 +63,7 @@ func manual(m *kong.Application, date time.Time) string {
 	p.macro("SH", "EXIT STATUS")
 	p.terms([][2]string{
 		{"0", "Success."},
-		{"1", "Negative result: incomplete mesh, key not found, warnings."},
+		{"1", "Negative result: missing link, key not found, warnings."},
 		{"2", "Error; standard error has the cause and the remedy."},
 	})
 	p.macro("SH", "ENVIRONMENT")

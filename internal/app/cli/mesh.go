@@ -13,7 +13,7 @@ import (
 )
 
 type meshCmd struct {
-	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for a complete mesh, showing progress."`
+	Wait    time.Duration `placeholder:"DUR" help:"Wait up to this long for all links, showing progress."`
 	Nodes   int           `placeholder:"N" help:"Also require at least N known nodes, connected Java nodes included."`
 	Service string        `placeholder:"NAME" help:"Query only this node."`
 	JSON    bool          `name:"json" help:"Print JSON."`

@@ -26,7 +26,7 @@ type readyCmd struct {
 
 func (*readyCmd) Help() string {
 	return `Equivalent to GET /readyz, for probes and start scripts. A service is ready once
-it has synced its data with its peers. A complete mesh is required only with lateral
+it has synced its data with its peers. Links to all hosts are required only with lateral
 run --ready-nodes. Exit status: 0 all are ready, 1 a service is not ready or does not
 respond (the reason is printed), 2 no service is running.
 

@@ -56,8 +56,11 @@ func newView(answers []inspect.Answer) web.View {
 	host := inspect.HostOf(answers, 0)
 	v := web.ViewOf(host, host.Mesh())
 	v.Notes = inspect.Notes(host.Nodes)
-	for _, s := range inspect.ReplicatedOf(host.Nodes) {
-		v.Stable = append(v.Stable, s.Name+": "+inspect.ProgressText(s.Stable))
+	// Only cache regions depend on the time up to which all peers have all changes.
+	if !v.Redis {
+		for _, s := range inspect.ReplicatedOf(host.Nodes) {
+			v.Stable = append(v.Stable, s.Name+": "+inspect.ProgressText(s.Stable))
+		}
 	}
 	return v
 }

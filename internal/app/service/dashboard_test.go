@@ -203,3 +203,15 @@ func TestTreeOf(t *testing.T) {
 		}
 	}
 }
+
+// The progress of cache regions, with its advice to forget a peer, does not apply to Redis databases.
+func TestViewOfDatabasesOmitsTheProgressOfCacheRegions(t *testing.T) {
+	for region, want := range map[string]int{"Users": 1, "RespDB0": 0} {
+		a := newLittle("ab").says("a")
+		a.Status.Regions = []cache.RegionStatus{{Region: region, Mode: "ordered"}}
+		a.Status.Endpoints[0].Stable = cache.StableStatus{Holder: "hb/s.E", Known: true, Millis: 9000}
+		if got := newView([]inspect.Answer{a}).Stable; len(got) != want {
+			t.Errorf("with the region %s, the view has the progress %q, want %d lines", region, got, want)
+		}
+	}
+}

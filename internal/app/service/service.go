@@ -73,7 +73,7 @@ type hostOptions struct {
 
 // readyOptions determine when a service is ready.
 type readyOptions struct {
-	ReadyNodes int `placeholder:"N" help:"Report ready (GET /readyz) only after the mesh has been complete with at least N nodes. Default: as soon as the regions are synced."`
+	ReadyNodes int `placeholder:"N" help:"Report ready (GET /readyz) only after at least N nodes have all been linked. Default: as soon as the regions are synced."`
 }
 
 // httpOptions configure the HTTP API over TCP. It offers the same as the service's Unix socket,

@@ -251,7 +251,7 @@ var errPortCheck = errors.New("it was closed before anything was sent")
 
 // errHTTPCheck is the error for an HTTP request, typically a load balancer's health check that
 // repeats every second.
-var errHTTPCheck = errors.New("it speaks HTTP, which the mesh port does not serve: check the port by TCP, or /readyz where that is served")
+var errHTTPCheck = errors.New("it speaks HTTP, which the port for peers does not serve: check the port by TCP, or /readyz where that is served")
 
 // isHTTP reports whether a connection opens with an HTTP/1 request.
 func isHTTP(head [4]byte) bool {

@@ -126,9 +126,9 @@ func (r *Report) addProblem(p health.Problem) {
 // Summary returns the report as one line.
 func (r *Report) Summary() string {
 	if r.Complete {
-		return "mesh complete: " + r.Counts()
+		return r.Nouns.Either("mesh complete: ", "cluster complete: ") + r.Counts()
 	}
-	return "mesh incomplete: " + r.Counts()
+	return r.Nouns.Either("mesh incomplete: ", "cluster incomplete: ") + r.Counts()
 }
 
 // Counts formats the numbers of links, nodes and faults.
