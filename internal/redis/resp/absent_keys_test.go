@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 func receivedBy(n *cluster.Node) (changes uint64) {
@@ -35,7 +36,7 @@ func TestRemovingAnAbsentKeyIsNotReplicated(t *testing.T) {
 
 // DEL must remove a value that GetOrLoad has cached on a replica, even though the primary does not have the key.
 func TestRemovalReachesWhatAnApplicationLoads(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		load := func(during func()) {
 			_, err := textRegion(c, 2, "A").GetOrLoad(c.T.Context(), "k", func(context.Context) (string, error) {
 				during()

@@ -15,6 +15,7 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/archiveclient"
@@ -68,7 +69,7 @@ func tryAll(c *cluster.Cluster, host int, rows []*command.Command, first ...stri
 // withWitnessAndRemovedHost runs a test on data hosts 1 and 2, a removed but running host 3, and the witness 4. It
 // calls before while host 3 is still a member.
 func withWitnessAndRemovedHost(t *testing.T, before, test func(c *cluster.Cluster)) {
-	cluster.Run(t, withSettings(4, map[int]string{4: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(4, map[int]string{4: "Witness=true"}), func(c *cluster.Cluster) {
 		before(c)
 		if _, err := c.Nodes[1].RemoveHost(c.T.Context(), "h3"); err != nil {
 			t.Fatal(err)
@@ -120,13 +121,13 @@ func TestWitnessAndRemovedHostGetNoKeys(t *testing.T) {
 	}
 	withWitnessAndRemovedHost(t, subscribe, func(c *cluster.Cluster) {
 		client := c.Client(1)
-		client.Run("SET big "+ballast, "FLUSHDB", "SET "+privateKey+" "+privateValue, "CONFIG SET timeout 77")
+		client.Run("SET big "+clustertest.Ballast, "FLUSHDB", "SET "+privateKey+" "+privateValue, "CONFIG SET timeout 77")
 		client.Expect("#0", "PUBLISH", "news", privateValue)
 		if message, err := subscriber.TryReceive(); err == nil {
 			t.Errorf("a subscriber on the removed host received %s, want a disconnect", message)
 		}
 		time.Sleep(11 * time.Second)
-		point := pointsOn(c, 1, "flush", 1)[0]
+		point := clustertest.PointsOn(c, 1, "flush", 1)[0]
 		for _, restarted := range []bool{false, true} {
 			for _, host := range []int{3, 4} {
 				if restarted {
@@ -134,14 +135,14 @@ func TestWitnessAndRemovedHostGetNoKeys(t *testing.T) {
 					c.Start(host)
 					time.Sleep(5 * time.Second)
 				}
-				pointsOn(c, host, "flush", 0)
-				archiveclient.Ask(recallOn(c, host).Conn, archive.Request{Action: archive.Delete, Name: point.Name})
+				clustertest.PointsOn(c, host, "flush", 0)
+				archiveclient.Ask(clustertest.RecallOn(c, host).Conn, archive.Request{Action: archive.Delete, Name: point.Name})
 				c.Client(host).Run("CLIENT PAUSE 600000", "CLIENT KILL TYPE normal")
 				client.Expect(privateValue, "GET", privateKey)
 				c.Client(host).Run("CLIENT UNPAUSE")
 				expectNoHolder(c.T, c.Nodes[host].Node)
 			}
-			pointsOn(c, 1, "flush", 1)
+			clustertest.PointsOn(c, 1, "flush", 1)
 			c.Client(3).Expect("[timeout 0]", "CONFIG", "GET", "timeout")
 			c.Client(4).Expect("[timeout 77]", "CONFIG", "GET", "timeout")
 			if st, err := c.Nodes[1].History().Status(c.T.Context()); err != nil || !st.Healthy {

@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/ops/history"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -80,7 +81,7 @@ func TestFlushImportAndRestoreAreEvents(t *testing.T) {
 		expectActions(c, want...)
 
 		for name, text := range map[string]string{"flush-1": "a restore of flush-1", "": "an import"} {
-			if _, err := (&importRun{host: 2, restores: name}).restore(c, "flush"); err != nil {
+			if _, err := (&clustertest.ImportRun{Host: 2, Restores: name}).Restore(c, "flush"); err != nil {
 				c.T.Fatal(err)
 			}
 			want = append(want, text+" loaded 2 keys in place of the existing keys")
@@ -220,7 +221,7 @@ func TestEventsSurviveRestarts(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 				for host, n := range c.Nodes {
 					n.History().Mark(fmt.Sprint("has the mark ", host))
 				}
@@ -258,7 +259,7 @@ func TestClientWithARunningScriptIsNotIdle(t *testing.T) {
 func TestActionOutlastsItsHost(t *testing.T) {
 	withHistory(t, func(c *cluster.Cluster) {
 		c.Client(2).Run("CONFIG SET timeout 70")
-		settle()
+		clustertest.Settle()
 		c.Kill(2)
 		expectActions(c, "the setting timeout was changed to 70")
 	})
@@ -275,7 +276,7 @@ func TestTakeoverByHandIsAnEvent(t *testing.T) {
 			c.T.Fatal(err)
 		}
 		expectActions(c)
-		takeOver(c, 2)
+		clustertest.TakeOver(c, 2)
 		c.Start(1)
 		c.AwaitReady(1)
 		expectActions(c, "an operator made h2 the primary with lateral takeover")

@@ -14,11 +14,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
-)
-
-const (
-	wholeDay         = 24 * time.Hour
-	housekeepingPass = 1100 * time.Millisecond
+	"lateral/internal/testutil/clustertest"
 )
 
 // An agingCluster simulates months of uptime by moving its hosts' wall clocks forward. Sleeping in virtual time would
@@ -57,7 +53,7 @@ func (c *agingCluster) now(host int) time.Time {
 	if c.frozen.Load() == int64(host) {
 		return time.Now()
 	}
-	return time.Now().Add(time.Duration(c.today.Load()) * wholeDay)
+	return time.Now().Add(time.Duration(c.today.Load()) * clustertest.WholeDay)
 }
 
 func (c *agingCluster) day() int { return int(c.today.Load()) }
@@ -66,7 +62,7 @@ func (c *agingCluster) day() int { return int(c.today.Load()) }
 func (c *agingCluster) skip(days int) {
 	for ; days > 0; days -= 10 {
 		c.today.Add(int64(min(days, 10)))
-		time.Sleep(housekeepingPass)
+		time.Sleep(clustertest.HousekeepingPass)
 	}
 }
 
@@ -128,7 +124,7 @@ func (c *agingCluster) check(hosts ...int) {
 	}
 	for _, host := range hosts {
 		client := c.Client(host)
-		if got, want := contentsOf(client), strings.Join(lines, "; "); got != want {
+		if got, want := clustertest.ContentsOf(client), strings.Join(lines, "; "); got != want {
 			c.T.Fatalf("on day %d h%d has\n%s\nand should have\n%s", c.day(), host, got, want)
 		}
 		client.Close()
@@ -147,7 +143,7 @@ func (c *agingCluster) lose(host int) {
 	time.Sleep(35 * time.Second)
 	if survivor := c.Running()[0]; len(c.Running()) == 1 {
 		if o := c.Nodes[survivor].Status().Order; o != nil && o.Obstacle != "" {
-			takeOver(c.Cluster, survivor)
+			clustertest.TakeOver(c.Cluster, survivor)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/internal/storage/vfs"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
 )
@@ -76,11 +77,11 @@ func TestFourHundredDays(t *testing.T) {
 				var early, late footprint
 				for ; c.day() <= 400; c.today.Add(1) {
 					if c.day()%5 == 0 {
-						time.Sleep(housekeepingPass)
+						time.Sleep(clustertest.HousekeepingPass)
 					}
 					if event := story.on[c.day()]; event != nil {
 						event(c)
-						time.Sleep(housekeepingPass) // let housekeeping purge the tombstones that a restart reloads from disk
+						time.Sleep(clustertest.HousekeepingPass) // let housekeeping purge the tombstones that a restart reloads from disk
 					}
 					c.workDay()
 					if c.day()%40 == 0 || c.day() == 364 || c.day() == 365 {

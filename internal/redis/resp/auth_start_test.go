@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 func setLogins(c *cluster.Cluster) {
@@ -35,7 +36,7 @@ func TestLoginBeforeTheFirstLink(t *testing.T) {
 				c.Heal()
 				c.AwaitPrimary()
 				c.Client(3).Run(logins...)
-				reply, took := timed(c.Client(3), "AUTH stranger word")
+				reply, took := clustertest.Timed(c.Client(3), "AUTH stranger word")
 				if !strings.HasPrefix(reply, "-WRONGPASS") || took > 0 {
 					t.Errorf("AUTH of an unknown user = %s after %v, want an immediate WRONGPASS", reply, took)
 				}
@@ -47,13 +48,13 @@ func TestLoginBeforeTheFirstLink(t *testing.T) {
 // When a light host (which has no full copy of the data) restarts, its clients stay logged in, and a client that
 // connects during startup can log in.
 func TestLightHostRestartsWithUsers(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		setLogins(c)
 		old := c.Client(3)
 		old.Run("AUTH shop word")
 		c.StopForRestart(3)
 		c.Start(3)
-		reply, took := timed(c.Client(3), "AUTH secret", "INCR n")
+		reply, took := clustertest.Timed(c.Client(3), "AUTH secret", "INCR n")
 		if reply != "#1" || took > time.Second {
 			t.Errorf("INCR by a new client = %q after %v, want #1 within 1s", reply, took)
 		}

@@ -19,6 +19,7 @@ import (
 
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/rdb"
@@ -163,12 +164,12 @@ func TestSave(t *testing.T) {
 		}
 	}
 	started := c.Words("LASTSAVE")
-	dialogue(c, "SET k aaaa -> OK", "RPUSH l a -> #1", "SET odd: v -> OK", "SET gone v PXAT 1 -> OK", "SAVE -> OK")
+	clustertest.Dialogue(c, "SET k aaaa -> OK", "RPUSH l a -> #1", "SET odd: v -> OK", "SET gone v PXAT 1 -> OK", "SAVE -> OK")
 	expectFile(1, "map[0 k:aaaa 0 l:a 0 odd::v]")
 	// Writes that change values in place right after BGSAVE must not affect the snapshot.
-	dialogue(c, "SET k bbbb -> OK", "RPUSH l b -> #2", "BGSAVE -> Background saving started", "SET k cccc -> OK", "LSET l 1 c -> OK", "DEL odd: -> #1")
+	clustertest.Dialogue(c, "SET k bbbb -> OK", "RPUSH l b -> #2", "BGSAVE -> Background saving started", "SET k cccc -> OK", "LSET l 1 c -> OK", "DEL odd: -> #1")
 	expectFile(2, "map[0 k:bbbb 0 l:ab 0 odd::v]")
-	dialogue(c, "MULTI -> OK", "BGSAVE -> QUEUED", "BGSAVE -> QUEUED", "DEL l -> QUEUED",
+	clustertest.Dialogue(c, "MULTI -> OK", "BGSAVE -> QUEUED", "BGSAVE -> QUEUED", "DEL l -> QUEUED",
 		"EXEC -> [Background saving scheduled -ERR Background save already in progress #1]")
 	expectFile(3, "map[0 k:cccc]")
 
@@ -179,11 +180,11 @@ func TestSave(t *testing.T) {
 
 	os.RemoveAll(dir)
 	os.WriteFile(dir, nil, 0o600)
-	dialogue(c, "SAVE -> -ERR open", "BGSAVE now -> -ERR syntax", "PING -> PONG")
+	clustertest.Dialogue(c, "SAVE -> -ERR open", "BGSAVE now -> -ERR syntax", "PING -> PONG")
 	if info := c.Words("INFO persistence"); !strings.Contains(info, "rdb_last_bgsave_status:err") {
 		t.Errorf("INFO after a failed SAVE = %s, want rdb_last_bgsave_status:err", info)
 	}
-	dialogue(c, "REPLCONF listening-port 1 -> -ERR Redis replicas cannot connect", "SYNC -> -ERR Redis replicas cannot connect")
+	clustertest.Dialogue(c, "REPLCONF listening-port 1 -> -ERR Redis replicas cannot connect", "SYNC -> -ERR Redis replicas cannot connect")
 }
 
 func TestMigrate(t *testing.T) {
@@ -192,8 +193,8 @@ func TestMigrate(t *testing.T) {
 	a, b := from.client(0, "2"), to.client(0, "0")
 	migrate := func(addr string) string { return "MIGRATE " + strings.Replace(addr, ":", " ", 1) }
 	there := migrate(to.ports[0])
-	dialogue(b, "SET taken old -> OK")
-	dialogue(a, "SET k v EX 1000 -> OK", "RPUSH l a b -> #2", "SET taken new -> OK",
+	clustertest.Dialogue(b, "SET taken old -> OK")
+	clustertest.Dialogue(a, "SET k v EX 1000 -> OK", "RPUSH l a b -> #2", "SET taken new -> OK",
 		there+" none 0 60000 -> NOKEY", there+" k 0 60000 -> OK", there+" l 0 60000 COPY -> OK", "EXISTS k l -> #1",
 		there+" taken 0 60000 -> -ERR Target instance replied with error: BUSYKEY", "GET taken -> new",
 		there+" taken 77 60000 -> -ERR Target instance replied with error: ERR DB index",
@@ -201,8 +202,8 @@ func TestMigrate(t *testing.T) {
 		migrate(from.ports[0])+" taken 2 60000 REPLACE -> -ERR the key has too many concurrent writes", "GET taken -> new",
 		"EVAL return_redis.call('MIGRATE','',1,'k',0,1) 0 -> -ERR")
 	a.Expect("OK", append(strings.Fields(there), "", "0", "60000", "REPLACE", "KEYS", "none", "taken", "l")...)
-	dialogue(a, "DBSIZE -> #0")
-	dialogue(b, "GET k -> v", "EXPIRE k 1 NX -> #0", "LRANGE l 0 -1 -> [a b]", "GET taken -> new")
+	clustertest.Dialogue(a, "DBSIZE -> #0")
+	clustertest.Dialogue(b, "GET k -> v", "EXPIRE k 1 NX -> #0", "LRANGE l 0 -1 -> [a b]", "GET taken -> new")
 
 	// MIGRATE must not send client-supplied bytes to a server that speaks another protocol.
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -220,7 +221,7 @@ func TestMigrate(t *testing.T) {
 		all, _ := io.ReadAll(in)
 		received <- string(all)
 	}()
-	dialogue(a, "SET k v -> OK", migrate(ln.Addr().String())+" k 0 60000 AUTH chosen -> -IOERR", "GET k -> v")
+	clustertest.Dialogue(a, "SET k v -> OK", migrate(ln.Addr().String())+" k 0 60000 AUTH chosen -> -IOERR", "GET k -> v")
 	if got := <-received; got != "*1\r\n$4\r\nPING\r\n" {
 		t.Errorf("the non-Redis server received %q, want only PING", got)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -18,7 +19,7 @@ import (
 func blockAt(c *cluster.Cluster, host int, request string) *respconn.Conn {
 	conn := c.Client(host)
 	conn.Send(strings.Fields(request)...)
-	settle()
+	clustertest.Settle()
 	return conn
 }
 
@@ -40,16 +41,16 @@ func TestDeadHostsWorkersTakeNoJob(t *testing.T) {
 			for name, requests := range pushes {
 				t.Run(fmt.Sprintf("%s/h%d/%s", kind, pusher, name), func(t *testing.T) {
 					cluster.Run(t, options, func(c *cluster.Cluster) {
-						awaitLeases(c)
-						afterStartup()
+						clustertest.AwaitLeases(c)
+						clustertest.AfterStartup()
 						c.Client(1).Run("RPUSH source job job", "SELECT 1", "SET opened 1")
 						for range 2 {
 							blockAt(c, 3, "BRPOP q 0")
 							blockAt(c, pusher, "BLMOVE inbox q LEFT LEFT 0")
 						}
 						c.Isolate(3)
-						if reply, took := timed(c.Client(pusher), requests...); took > maxPause {
-							t.Errorf("%q = %s after %v, want a reply within %v", requests, reply, took, maxPause)
+						if reply, took := clustertest.Timed(c.Client(pusher), requests...); took > clustertest.MaxPause {
+							t.Errorf("%q = %s after %v, want a reply within %v", requests, reply, took, clustertest.MaxPause)
 						}
 						time.Sleep(time.Second)
 						c.Client(pusher).Expect("[job]", "LRANGE", "q", "0", "-1")
@@ -71,16 +72,16 @@ func TestJobGoesToTheFirstLivingWorker(t *testing.T) {
 	} {
 		for living := 1; living <= 2; living++ {
 			cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-				afterStartup()
+				clustertest.AfterStartup()
 				c.Client(1).Run("XGROUP CREATE s g $ MKSTREAM")
 				blockAt(c, 3, test.read)
 				worker := blockAt(c, living, test.read)
 				c.Isolate(3)
 				began := time.Now()
 				c.Client(1).Run(test.write)
-				expectReplies(worker, test.want)
-				if took := time.Since(began); took > maxPause {
-					t.Errorf("%s on h%d got its job after %v, want at most %v", test.read, living, took, maxPause)
+				clustertest.ExpectReplies(worker, test.want)
+				if took := time.Since(began); took > clustertest.MaxPause {
+					t.Errorf("%s on h%d got its job after %v, want at most %v", test.read, living, took, clustertest.MaxPause)
 				}
 			})
 		}
@@ -93,9 +94,9 @@ func TestLaterPopDoesNotOvertakeARemoteWorker(t *testing.T) {
 		first, later := blockAt(c, 2, "BLPOP tokens 0"), c.Client(1)
 		c.Delay(2, 1, 5*time.Millisecond)
 		sendRaw(later, "RPUSH tokens a\r\nBLPOP tokens 0\r\n")
-		expectReplies(first, "[tokens a]")
+		clustertest.ExpectReplies(first, "[tokens a]")
 		c.Client(2).Run("RPUSH tokens b")
-		expectReplies(later, "#1", "[tokens b]")
+		clustertest.ExpectReplies(later, "#1", "[tokens b]")
 	})
 }
 
@@ -103,8 +104,8 @@ func TestLaterPopDoesNotOvertakeARemoteWorker(t *testing.T) {
 // not run. The client may since have written a newer value through another host.
 func TestWriteBehindALateBlockingCommandDoesNotRun(t *testing.T) {
 	for _, command := range []string{"BRPOP l 0", "BLMOVE l working LEFT LEFT 0"} {
-		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-			afterStartup()
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+			clustertest.AfterStartup()
 			primary, worker := c.Client(1), c.Client(2)
 			primary.Run("RPUSH l a")
 			deafen(c, 2)
@@ -123,7 +124,7 @@ func TestWriteBehindALateBlockingCommandDoesNotRun(t *testing.T) {
 
 // A blocking pop that a long script has kept from running must not report that its list is empty.
 func TestPopThatTimesOutBehindAScriptGetsBusy(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		script, worker := c.Client(1), c.Client(2)
 		script.Run("RPUSH q job")
 		script.Send("EVAL", withNap+"nap(6000)", "1", "other")
@@ -131,8 +132,8 @@ func TestPopThatTimesOutBehindAScriptGetsBusy(t *testing.T) {
 		if got := worker.Try("BLPOP q 1"); !strings.HasPrefix(got, "-BUSY") {
 			t.Errorf("BLPOP of a list with an item = %s, want -BUSY", got)
 		}
-		expectReplies(script, "nil")
-		settle()
+		clustertest.ExpectReplies(script, "nil")
+		clustertest.Settle()
 		worker.Expect("[q job]", "BLPOP", "q", "1")
 	})
 }
@@ -140,8 +141,8 @@ func TestPopThatTimesOutBehindAScriptGetsBusy(t *testing.T) {
 // Thousands of blocked workers do not lengthen a failover, and keep their order through it.
 func TestFailoverWithManyBlockedWorkers(t *testing.T) {
 	const workers = 5000
-	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-		afterStartup()
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+		clustertest.AfterStartup()
 		producer := c.Client(2)
 		producer.Run("XGROUP CREATE s g $ MKSTREAM")
 		first := blockAt(c, 2, "XREADGROUP GROUP g first BLOCK 0 STREAMS s >")
@@ -153,10 +154,10 @@ func TestFailoverWithManyBlockedWorkers(t *testing.T) {
 		c.Isolate(1)
 		// Virtual time does not show the CPU time of the workers' commands. So check that the writes do
 		// not wait behind all of them: the last worker has not blocked again, and leaves its job.
-		if reply, took := timed(producer, "XADD s 1-1 f job", "LPUSH q job", "LPUSH q next"); reply != "#2" || took > maxPause {
-			t.Errorf("the second LPUSH = %s after %v, want #2 within %v", reply, took, maxPause)
+		if reply, took := clustertest.Timed(producer, "XADD s 1-1 f job", "LPUSH q job", "LPUSH q next"); reply != "#2" || took > clustertest.MaxPause {
+			t.Errorf("the second LPUSH = %s after %v, want #2 within %v", reply, took, clustertest.MaxPause)
 		}
-		expectReplies(first, "[[s [[1-1 [f job]]]]]")
-		expectReplies(last, "[q job]")
+		clustertest.ExpectReplies(first, "[[s [[1-1 [f job]]]]]")
+		clustertest.ExpectReplies(last, "[q job]")
 	})
 }

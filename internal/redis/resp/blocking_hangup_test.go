@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
@@ -129,24 +130,24 @@ func TestWorkersThatHangUpMatchRedis(t *testing.T) {
 // connection can reveal a hang-up.
 func stallReading(worker *respconn.Conn) {
 	sendRaw(worker, strings.Repeat("INCR behind\r\n", 1<<20/13+10))
-	settle()
+	clustertest.Settle()
 }
 
 // Two hosts, a witness and a light host give the same results as a single host, also through failovers.
 func TestWorkersThatHangUpThroughFailovers(t *testing.T) {
 	simulated := func(c *cluster.Cluster, hosts ...int) workplace {
 		return workplace{hosts: len(hosts), dial: func(host int) *respconn.Conn { return c.Client(hosts[host]) },
-			awaitBlocked: func(int, int) { settle() }}
+			awaitBlocked: func(int, int) { clustertest.Settle() }}
 	}
 	for seed := range uint64(lab.Count(2, 50)) {
 		rounds := 2 * len(queueKinds)
 		var want []string
 		cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) { want = playHangUps(simulated(c, 1), seed, rounds) })
-		options := withSettings(4, map[int]string{3: "Witness=true"})
+		options := clustertest.WithSettings(4, map[int]string{3: "Witness=true"})
 		options.Light = 4
 		cluster.Run(t, options, func(c *cluster.Cluster) {
-			awaitLeases(c)
-			afterStartup()
+			clustertest.AwaitLeases(c)
+			clustertest.AfterStartup()
 			w := simulated(c, 1, 2, 4)
 			w.fault = func() {
 				c.Isolate(c.AwaitPrimary())
@@ -165,8 +166,8 @@ func TestWorkerThatHasHungUpIsNotServed(t *testing.T) {
 		worker, producer int
 		failover         bool
 	}{{1, 1, false}, {1, 2, false}, {2, 1, false}, {2, 2, false}, {2, 2, true}} {
-		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-			afterStartup()
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+			clustertest.AfterStartup()
 			gone := blockAt(c, test.worker, "BLMOVE jobs working LEFT LEFT 0")
 			stallReading(gone)
 			next := blockAt(c, test.worker, "BRPOP jobs 0")
@@ -175,11 +176,11 @@ func TestWorkerThatHasHungUpIsNotServed(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			gone.Close()
-			settle()
+			clustertest.Settle()
 			producer := c.Client(test.producer)
 			producer.Run("LPUSH jobs a b")
-			expectReplies(next, "[jobs a]")
-			dialogue(producer, "LRANGE jobs 0 -1 -> [b]", "EXISTS working behind -> #0")
+			clustertest.ExpectReplies(next, "[jobs a]")
+			clustertest.Dialogue(producer, "LRANGE jobs 0 -1 -> [b]", "EXISTS working behind -> #0")
 		})
 	}
 }
@@ -187,8 +188,8 @@ func TestWorkerThatHasHungUpIsNotServed(t *testing.T) {
 // The roll call for one job does not cover a later job, whose worker may have hung up in between.
 func TestWorkerThatHangsUpDuringARollCallIsNotServed(t *testing.T) {
 	for _, queue := range []string{"jobs", "other"} {
-		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-			afterStartup()
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+			clustertest.AfterStartup()
 			first, gone := blockAt(c, 2, "BLPOP jobs 0"), blockAt(c, 2, "BLPOP "+queue+" 0")
 			c.Delay(2, 1, 15*time.Millisecond)
 			early, late := c.Client(1), c.Client(1)
@@ -196,7 +197,7 @@ func TestWorkerThatHangsUpDuringARollCallIsNotServed(t *testing.T) {
 			time.Sleep(5 * time.Millisecond) // the answer is on its way
 			gone.Close()
 			late.Run("RPUSH " + queue + " b")
-			expectReplies(first, "[jobs a]")
+			clustertest.ExpectReplies(first, "[jobs a]")
 			time.Sleep(time.Second)
 			late.Expect("[b]", "LRANGE", queue, "0", "-1")
 		})
@@ -212,8 +213,8 @@ func TestOutageHandsNoJobToAClientThatHasGivenUp(t *testing.T) {
 	} {
 		for _, pop := range []string{"RPOP l", "BLPOP l 0", "BLMOVE l working LEFT LEFT 0"} {
 			t.Run(name+"/"+pop, func(t *testing.T) {
-				cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-					afterStartup()
+				cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+					clustertest.AfterStartup()
 					worker, patient := c.Client(2), c.Client(2)
 					worker.Run("RPUSH l a b", "RPUSH other c")
 					fault(c)
@@ -223,7 +224,7 @@ func TestOutageHandsNoJobToAClientThatHasGivenUp(t *testing.T) {
 					worker.Close()
 					time.Sleep(700 * time.Millisecond)
 					c.Heal()
-					expectReplies(patient, "c")
+					clustertest.ExpectReplies(patient, "c")
 					time.Sleep(5 * time.Second)
 					patient.Expect("[a b]", "LRANGE", "l", "0", "-1")
 				})
@@ -235,15 +236,15 @@ func TestOutageHandsNoJobToAClientThatHasGivenUp(t *testing.T) {
 // A pop stands even if its reply comes too late for its client, so a deleted queue does not come back.
 func TestPopIsNotUndone(t *testing.T) {
 	for _, pop := range []string{"RPOP l", "BRPOP l 0"} {
-		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-			afterStartup()
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+			clustertest.AfterStartup()
 			primary, worker := c.Client(1), c.Client(2)
 			primary.Run("RPUSH l a b")
 			deafen(c, 2)
 			sendRaw(worker, pop+"\r\n")
 			time.Sleep(700 * time.Millisecond)
 			worker.Close()
-			dialogue(primary, "LRANGE l 0 -1 -> [a]", "DEL l -> #1")
+			clustertest.Dialogue(primary, "LRANGE l 0 -1 -> [a]", "DEL l -> #1")
 			c.Heal()
 			time.Sleep(5 * time.Second)
 			primary.Expect("#0", "EXISTS", "l")
@@ -253,13 +254,13 @@ func TestPopIsNotUndone(t *testing.T) {
 
 // As in Redis, a client that closes its sending side behind a blocking command gets an item that is ready.
 func TestHalfClosedClientGetsAReadyItem(t *testing.T) {
-	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 		for range 20 {
 			c.Client(1).Run("RPUSH q job")
 			worker := c.Client(2)
 			worker.Send("BLPOP", "q", "0")
 			worker.Conn.(interface{ CloseWrite() error }).CloseWrite()
-			expectReplies(worker, "[q job]")
+			clustertest.ExpectReplies(worker, "[q job]")
 		}
 	})
 }

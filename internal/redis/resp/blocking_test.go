@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -21,30 +22,21 @@ func awaitBlocked(c *respconn.Conn, n int) {
 	}
 }
 
-func expectReplies(c *respconn.Conn, answers ...string) {
-	c.T.Helper()
-	for _, want := range answers {
-		if got := c.Receive(); got != want {
-			c.T.Fatalf("read %s, want %s", got, want)
-		}
-	}
-}
-
 func TestBlockedClientsAreServedInOrderBeforeTheWriterContinues(t *testing.T) {
 	s := newSite(t, 1)
 	writer, first, second, chained := s.client(0, "2"), s.client(0, "2"), s.client(0, "2"), s.client(0, "2")
 	fmt.Fprint(first, "PING\r\nBLPOP other q 0\r\nECHO after\r\n")
-	expectReplies(first, "PONG")
+	clustertest.ExpectReplies(first, "PONG")
 	awaitBlocked(writer, 1)
 	first.Send("ECHO", "meanwhile")
 	second.Send("BLMOVE", "q", "done", "LEFT", "LEFT", "0")
 	chained.Send("BRPOP", "done", "0")
 	awaitBlocked(writer, 3)
 	fmt.Fprint(writer, "RPUSH q a b c\r\nLRANGE q 0 -1\r\nEXISTS done\r\n")
-	expectReplies(writer, "#3", "[c]", "#0")
-	expectReplies(first, "[q a]", "after", "meanwhile")
-	expectReplies(second, "b")
-	expectReplies(chained, "[done b]")
+	clustertest.ExpectReplies(writer, "#3", "[c]", "#0")
+	clustertest.ExpectReplies(first, "[q a]", "after", "meanwhile")
+	clustertest.ExpectReplies(second, "b")
+	clustertest.ExpectReplies(chained, "[done b]")
 }
 
 func TestWriteOfAPeerServesABlockedClient(t *testing.T) {
@@ -54,7 +46,7 @@ func TestWriteOfAPeerServesABlockedClient(t *testing.T) {
 		reader.Send(strings.Fields(c[0])...)
 		awaitBlocked(other, 1)
 		writer.Words(c[1])
-		expectReplies(reader, c[2])
+		clustertest.ExpectReplies(reader, c[2])
 	}
 	writer.Until("#0", "EXISTS", "l")
 }
@@ -69,7 +61,7 @@ func TestCanceledBlockingPopTakesNothing(t *testing.T) {
 	awaitBlocked(c, 2)
 	gone.Close()
 	c.Expect("#1", "CLIENT", "UNBLOCK", id, "ERROR")
-	expectReplies(unblocked, "-UNBLOCKED client unblocked via CLIENT UNBLOCK")
+	clustertest.ExpectReplies(unblocked, "-UNBLOCKED client unblocked via CLIENT UNBLOCK")
 	awaitBlocked(c, 0)
 	c.Expect("#1", "RPUSH", "q", "a")
 	c.Expect("#1", "LLEN", "q")
@@ -85,7 +77,7 @@ func TestQueueBetweenNodesLosesNothing(t *testing.T) {
 		consumer.Send("BLPOP", "q", "0")
 		producer.Do("RPUSH", "q", fmt.Sprint(i))
 		if i >= 3 {
-			expectReplies(consumer, fmt.Sprintf("[q %d]", i-3))
+			clustertest.ExpectReplies(consumer, fmt.Sprintf("[q %d]", i-3))
 		}
 	}
 	producer.Until("#0", "DBSIZE")

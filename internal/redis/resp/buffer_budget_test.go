@@ -18,6 +18,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -57,13 +58,6 @@ func expectHeld(c *respconn.Conn, least, most int) {
 	}
 }
 
-func expectError(c *respconn.Conn, part string, args ...string) {
-	c.T.Helper()
-	if got := c.Do(args...); !strings.HasPrefix(got, "-") || !strings.Contains(got, part) {
-		c.T.Errorf("%.40q: %.100q, want an error with %q", args[0], got, part)
-	}
-}
-
 func TestMaxMemoryOption(t *testing.T) {
 	inTime(t, limited, func(t *testing.T, h *hall) {
 		c := h.connect()
@@ -71,12 +65,12 @@ func TestMaxMemoryOption(t *testing.T) {
 		if got := infoField(c, "maxmemory") + " " + infoField(c, "maxmemory_policy"); got != "41943040 volatile-lru" {
 			t.Errorf("maxmemory and policy = %s, want 41943040 volatile-lru", got)
 		}
-		expectError(c, "that maxmemory allows", "SET", "k", large)
+		clustertest.ExpectError(c, "that maxmemory allows", "SET", "k", large)
 		c.Expect("OK", "MULTI")
-		expectError(c, "that maxmemory allows", "SET", "k", large)
-		expectError(c, "EXECABORT", "EXEC")
-		expectError(c, "maxmemory allows at most 320 clients", "CONFIG", "SET", "maxclients", "321")
-		expectError(c, "CONFIG SET failed", "CONFIG", "SET", "maxmemory", "much")
+		clustertest.ExpectError(c, "that maxmemory allows", "SET", "k", large)
+		clustertest.ExpectError(c, "EXECABORT", "EXEC")
+		clustertest.ExpectError(c, "maxmemory allows at most 320 clients", "CONFIG", "SET", "maxclients", "321")
+		clustertest.ExpectError(c, "CONFIG SET failed", "CONFIG", "SET", "maxmemory", "much")
 
 		c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
 		c.Expect("OK", "SET", "k", large)
@@ -93,7 +87,7 @@ func TestMaxClientsFitsDescriptors(t *testing.T) {
 		if got := h.connect().Receive(); got != "-ERR max number of clients reached" {
 			t.Errorf("third client got %q, want the maxclients error", got)
 		}
-		expectError(c, "open files allows at most 2", "CONFIG", "SET", "maxclients", "3")
+		clustertest.ExpectError(c, "open files allows at most 2", "CONFIG", "SET", "maxclients", "3")
 		c.Expect("OK", "CONFIG", "SET", "maxclients", "1")
 	})
 }
@@ -118,9 +112,9 @@ func TestLongReplyThatIsBuiltWholeIsRefused(t *testing.T) {
 		}
 		for _, line := range []string{"SRANDMEMBER set -99", "SORT list ALPHA", "MGET" + strings.Repeat(" k", 60),
 			"LPOP list 60", "SPOP set 60", "ZPOPMIN zset 60", "LMPOP 1 list LEFT COUNT 60"} {
-			expectError(c, "split it into smaller", strings.Fields(line)...)
+			clustertest.ExpectError(c, "split it into smaller", strings.Fields(line)...)
 		}
-		expectError(c, "working memory", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
+		clustertest.ExpectError(c, "working memory", "EVAL", "return #redis.call('lrange', 'list', 0, -1)", "0")
 
 		c.Expect("#60", "LLEN", "list")
 		c.Expect("#60", "SCARD", "set")
@@ -259,7 +253,7 @@ func TestFetchesFollowMaxMemory(t *testing.T) {
 		all = append(all, fmt.Sprint("k", i))
 		c.Until("OK", "SET", all[i+1], strings.Repeat("v", share/5))
 	}
-	expectError(c, "this request reads more than 2 MiB", all...)
+	clustertest.ExpectError(c, "this request reads more than 2 MiB", all...)
 	c.Expect("OK", "CONFIG", "SET", "maxmemory", "0")
 	if got := c.Do(all...); len(got) < share {
 		t.Errorf("MGET without maxmemory = %.100s, want all values", got)

@@ -10,6 +10,7 @@ import (
 
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
@@ -465,7 +466,7 @@ func TestProxyCheckReportsOnlyItsOwnHost(t *testing.T) {
 		expect("PAUSED", 2, 3)
 		time.Sleep(8 * time.Second)
 		expect("UNAVAILABLE", 2, 3)
-		takeOver(c, 2)
+		clustertest.TakeOver(c, 2)
 		time.Sleep(time.Second)
 		expect("SERVING", 2, 3)
 	})

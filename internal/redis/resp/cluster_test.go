@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // A cluster set up with invite and join keeps its data through a crash, a new host, a restart and a power failure.
@@ -23,7 +24,7 @@ func TestDefaultCluster(t *testing.T) {
 			}
 			for _, host := range c.Running() {
 				count++
-				inDatabase(c, host, "15").Expect(fmt.Sprint("#", count), "INCR", "n")
+				clustertest.InDatabase(c, host, "15").Expect(fmt.Sprint("#", count), "INCR", "n")
 			}
 		}
 		countEverywhere("[2]")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
@@ -136,7 +137,7 @@ func TestPopThatLosesTheRaceTimesOut(t *testing.T) {
 func TestPopThatLosesTheRaceIsWithdrawnAtAHangUp(t *testing.T) {
 	s := popSite(t, time.Hour)
 	loser, other := loseRace(s, "0"), s.client(1, "0")
-	connected, _ := number(infoField(other, "connected_clients"))
+	connected, _ := clustertest.Number(infoField(other, "connected_clients"))
 	loser.Close()
 	awaitInfo(other, "connected_clients", fmt.Sprint(connected-1))
 	other.Expect("#1", "LPUSH", "jobs", "kept")

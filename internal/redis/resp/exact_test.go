@@ -14,6 +14,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
@@ -39,28 +40,6 @@ jcs.region.Near.cacheattributes.LocalReads=true
 		}
 	}
 	return s
-}
-
-// dialogue sends requests as one pipeline and checks the replies. Each line is "request -> reply". An error only
-// has to match as a prefix. In a request, _ stands for a space inside an argument.
-func dialogue(c *respconn.Conn, lines ...string) {
-	c.T.Helper()
-	var all strings.Builder
-	for _, line := range lines {
-		request, _, _ := strings.Cut(line, " -> ")
-		words := strings.Fields(request)
-		fmt.Fprintf(&all, "*%d\r\n", len(words))
-		for _, w := range words {
-			fmt.Fprintf(&all, "$%d\r\n%s\r\n", len(w), strings.ReplaceAll(w, "_", " "))
-		}
-	}
-	io.WriteString(c, all.String())
-	for _, line := range lines {
-		_, want, _ := strings.Cut(line, " -> ")
-		if got := c.Receive(); got != want && !(want[0] == '-' && strings.HasPrefix(got, want)) {
-			c.T.Errorf("%s: got %s", line, got)
-		}
-	}
 }
 
 func TestExact(t *testing.T) {
@@ -90,10 +69,10 @@ func TestExact(t *testing.T) {
 				})
 			}
 			clients.Wait()
-			dialogue(a, "GET n -> 180", "LLEN q -> #0")
+			clustertest.Dialogue(a, "GET n -> 180", "LLEN q -> #0")
 		},
 		"pipelines keep their order": func(t *testing.T, a, _ *respconn.Conn) {
-			dialogue(a, "SET p 1 -> OK", "PING -> PONG", "INCR p -> #2", "GET -> -ERR wrong", "SET rep:p 7 -> OK", "BLPOP none 0.01 -> nil", "LPOP p -> -WRONGTYPE",
+			clustertest.Dialogue(a, "SET p 1 -> OK", "PING -> PONG", "INCR p -> #2", "GET -> -ERR wrong", "SET rep:p 7 -> OK", "BLPOP none 0.01 -> nil", "LPOP p -> -WRONGTYPE",
 				"SELECT 1 -> OK", "GET p -> nil", "INCR x:p -> #1", "SELECT 0 -> OK", "MGET p x:p -> [2 1]", "WAIT 2 0 -> #2")
 		},
 		"requests that arrive during a call wait for it": func(t *testing.T, a, _ *respconn.Conn) {
@@ -111,7 +90,7 @@ func TestExact(t *testing.T) {
 				c := respconn.Dial(t, s.socks[0])
 				io.WriteString(c, "INCR gone\r\n")
 				c.Close()
-				dialogue(a, "SET stays 1 -> OK")
+				clustertest.Dialogue(a, "SET stays 1 -> OK")
 			}
 			// A request is dropped if it still waits for a primary when its client hangs up.
 			if n := a.Do("INCRBY", "gone", "0"); !regexp.MustCompile(`^#([1-4]?\d|50)$`).MatchString(n) {
@@ -119,26 +98,26 @@ func TestExact(t *testing.T) {
 			}
 		},
 		"WATCH sees other hosts": func(t *testing.T, a, b *respconn.Conn) {
-			dialogue(a, "SET w 1 -> OK", "WATCH w none -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> [#2]", "WATCH w -> OK")
-			dialogue(b, "SET w 2 -> OK")
-			dialogue(a, "WATCH w -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> nil", "GET w -> 2")
+			clustertest.Dialogue(a, "SET w 1 -> OK", "WATCH w none -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> [#2]", "WATCH w -> OK")
+			clustertest.Dialogue(b, "SET w 2 -> OK")
+			clustertest.Dialogue(a, "WATCH w -> OK", "MULTI -> OK", "INCR w -> QUEUED", "EXEC -> nil", "GET w -> 2")
 		},
 		"regions mix": func(t *testing.T, a, _ *respconn.Conn) {
-			dialogue(a, "MSET m 1 rep:m 1 -> OK", "MULTI -> OK", "INCR m -> QUEUED", "INCR rep:m -> QUEUED", "EXEC -> [#2 #2]", "MGET m rep:m -> [2 2]",
+			clustertest.Dialogue(a, "MSET m 1 rep:m 1 -> OK", "MULTI -> OK", "INCR m -> QUEUED", "INCR rep:m -> QUEUED", "EXEC -> [#2 #2]", "MGET m rep:m -> [2 2]",
 				"SET x:m 3 -> OK", "SELECT 1 -> OK", "EVAL return_redis.call('get','x:m') 0 -> 3")
 		},
 		"scripts select a database": func(t *testing.T, a, _ *respconn.Conn) {
 			const incr = "EVAL redis.pcall('select',ARGV[1])return_redis.call('incr',KEYS[1]) 1 "
-			dialogue(a, incr+"sel 0 -> #1", incr+"sel none -> #2", incr+"x:sel 1 -> #1", "INCR sel -> #3",
+			clustertest.Dialogue(a, incr+"sel 0 -> #1", incr+"sel none -> #2", incr+"x:sel 1 -> #1", "INCR sel -> #3",
 				"SELECT 1 -> OK", "GET sel -> nil", incr+"x:sel 0 -> #2", incr+"sel 0 -> #4")
 		},
 		"a full region refuses whole commands": func(t *testing.T, a, _ *respconn.Conn) {
-			dialogue(a, "SELECT 2 -> OK", "SET a 1 -> OK", "MSET a 2 b 2 c 2 -> OK", "MSET a 3 d 3 -> -OOM", "MGET a b c d -> [2 2 2 nil]", "DEL c -> #1", "SET a 4 -> OK")
+			clustertest.Dialogue(a, "SELECT 2 -> OK", "SET a 1 -> OK", "MSET a 2 b 2 c 2 -> OK", "MSET a 3 d 3 -> -OOM", "MGET a b c d -> [2 2 2 nil]", "DEL c -> #1", "SET a 4 -> OK")
 		},
 		"scripts publish after the commit": func(t *testing.T, a, b *respconn.Conn) {
 			b.Do("SUBSCRIBE", "ch")
 			sum := a.Do("SCRIPT", "LOAD", "redis.call('publish','ch',ARGV[1]) return redis.call('incr',ARGV[1])")
-			dialogue(a, "EVALSHA "+sum+" 0 s -> #1")
+			clustertest.Dialogue(a, "EVALSHA "+sum+" 0 s -> #1")
 			if got := b.Receive(); got != "[message ch s]" {
 				t.Errorf("subscriber received %s, want [message ch s]", got)
 			}
@@ -154,9 +133,9 @@ func TestExact(t *testing.T) {
 			}
 		},
 		"fencing tokens grow": func(t *testing.T, a, b *respconn.Conn) {
-			dialogue(a, "SET f a NX EX 60 -> OK", "LATERAL.FENCE f b -> nil", "LATERAL.FENCE rep:f a -> -ERR only")
+			clustertest.Dialogue(a, "SET f a NX EX 60 -> OK", "LATERAL.FENCE f b -> nil", "LATERAL.FENCE rep:f a -> -ERR only")
 			token := a.Do("LATERAL.FENCE", "f", "a")
-			dialogue(a, "EXPIRE f 90 -> #1", "LATERAL.FENCE f a -> "+token, "PEXPIRE f 1 -> #1")
+			clustertest.Dialogue(a, "EXPIRE f 90 -> #1", "LATERAL.FENCE f a -> "+token, "PEXPIRE f 1 -> #1")
 			b.Until("OK", "SET", "f", "b", "NX")
 			first, _ := strconv.ParseInt(token[1:], 10, 54)
 			if second, err := strconv.ParseInt(b.Do("LATERAL.FENCE", "f", "b")[1:], 10, 54); err != nil || first == 0 || second <= first {
@@ -172,12 +151,12 @@ func TestExact(t *testing.T) {
 		"local reads see own writes": func(t *testing.T, a, _ *respconn.Conn) {
 			a.Do("SELECT", "3")
 			a.Until("OK", "SET", "k", "1")
-			dialogue(a, "SET k 2 EX 1000 -> OK", "GET k -> 2", "SADD s a -> #1", "SCARD s -> #1")
+			clustertest.Dialogue(a, "SET k 2 EX 1000 -> OK", "GET k -> 2", "SADD s a -> #1", "SCARD s -> #1")
 		},
 		"client caches are invalidated": func(t *testing.T, a, b *respconn.Conn) {
 			a.Do("HELLO", "3")
-			dialogue(a, "CLIENT TRACKING on -> OK", "GET cached -> nil")
-			dialogue(b, "SET cached 1 -> OK")
+			clustertest.Dialogue(a, "CLIENT TRACKING on -> OK", "GET cached -> nil")
+			clustertest.Dialogue(b, "SET cached 1 -> OK")
 			if got := a.Receive(); got != ">invalidate [cached]<" {
 				t.Errorf("tracking client received %s, want an invalidation of cached", got)
 			}

@@ -12,6 +12,7 @@ import (
 
 	"lateral"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // A few large keys with a short TTL share a database with many sessions. The live keys need half of the
@@ -25,7 +26,7 @@ func TestExpiredKeysTakeNoMemoryFromWrites(t *testing.T) {
 	for limit, configure := range limits {
 		for _, policy := range []string{"noeviction", "allkeys-lru"} {
 			t.Run(limit+"/"+policy, func(t *testing.T) {
-				options := witnessed()
+				options := clustertest.PairWithWitness()
 				options.ConfigureNode = configure
 				cluster.Run(t, options, func(c *cluster.Cluster) {
 					conn, page := c.Client(2), strings.Repeat("p", 200_000)

@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/fields"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
@@ -29,27 +29,19 @@ func inEachMode(t *testing.T, test func(c *cluster.Cluster, reader int)) {
 		"exact": exact, "exact with local reads": exact + "\njcs.region.R.cacheattributes.LocalReads=true",
 	} {
 		t.Run(name, func(t *testing.T) {
-			inOrderedCluster(t, 1, func(c *cluster.Cluster) {
+			clustertest.InOrderedCluster(t, 1, func(c *cluster.Cluster) {
 				if mode == "local" || mode == "invalidate" {
 					test(c, 1)
 				} else {
 					test(c, 2)
 				}
 			}, func(c *cluster.Options) {
-				c.File = cluster.Same(orderedFile + "jcs.region.R.cacheattributes.Mode=" + mode + "\n")
+				c.File = cluster.Same(clustertest.OrderedFile + "jcs.region.R.cacheattributes.Mode=" + mode + "\n")
 				c.Map = cluster.Same("0=R,1=A")
 				c.Hosts, c.Together = 2, true
 			})
 		})
 	}
-}
-
-func regionOn(c *cluster.Cluster, host int, name string) *node.Region {
-	store, err := c.Nodes[host].Store(name)
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	return node.OfStore(store)
 }
 
 // No command may see an expired field. Each command gets its own hash, so that no earlier command has removed the
@@ -68,25 +60,25 @@ func TestNoCommandSeesAnExpiredField(t *testing.T) {
 		writer, client := c.Client(1), c.Client(reader)
 		for i, step := range steps {
 			key := fmt.Sprint("h", i)
-			dialogue(writer, "HSET "+key+" a 1 b 2 -> #2", "HPEXPIRE "+key+" 30 FIELDS 1 a -> [#1]",
+			clustertest.Dialogue(writer, "HSET "+key+" a 1 b 2 -> #2", "HPEXPIRE "+key+" 30 FIELDS 1 a -> [#1]",
 				"HSETEX "+key+":only PX 25 FIELDS 1 a 1 -> #1", "EXPIRE "+key+":only 99 -> #1")
 			time.Sleep(5 * time.Millisecond)
-			dialogue(client, "HGET "+key+" a -> 1", "EXISTS "+key+":only -> #1")
+			clustertest.Dialogue(client, "HGET "+key+" a -> 1", "EXISTS "+key+":only -> #1")
 			time.Sleep(26 * time.Millisecond)
-			dialogue(client, fmt.Sprintf(step, key))
+			clustertest.Dialogue(client, fmt.Sprintf(step, key))
 		}
-		dialogue(client, "HSET h17:only a 1 -> #1", "TTL h17:only -> #-1")
+		clustertest.Dialogue(client, "HSET h17:only a 1 -> #1", "TTL h17:only -> #-1")
 	})
 }
 
 func TestExpiredFieldsAreFreedUnread(t *testing.T) {
 	inEachMode(t, func(c *cluster.Cluster, reader int) {
-		writer, r := c.Client(1), regionOn(c, reader, "R")
+		writer, r := c.Client(1), clustertest.RegionOn(c, reader, "R")
 		value := strings.Repeat("v", 1000)
 		for i := range 100 {
-			dialogue(writer, fmt.Sprintf("HSETEX h%d EX 2 FIELDS 2 a %s b %s -> #1", i, value, value))
+			clustertest.Dialogue(writer, fmt.Sprintf("HSETEX h%d EX 2 FIELDS 2 a %s b %s -> #1", i, value, value))
 		}
-		dialogue(writer, "HSET h0 stays 1 -> #1")
+		clustertest.Dialogue(writer, "HSET h0 stays 1 -> #1")
 		time.Sleep(time.Second)
 		if hashes, expired := r.FieldStats(); hashes != 100 || expired != 0 {
 			c.T.Errorf("%d hashes with field TTLs, %d expired fields; want 100, 0", hashes, expired)
@@ -110,23 +102,23 @@ func followEventsOfH(c *respconn.Conn) {
 func TestExpiryOfAFieldIsReported(t *testing.T) {
 	inEachMode(t, func(c *cluster.Cluster, reader int) {
 		writer, events, tracker, watcher := c.Client(1), c.Client(reader), c.Client(reader), c.Client(reader)
-		dialogue(writer, "HSETEX h EX 3 FIELDS 1 a 1 -> #1", "HSETEX h EX 5 FIELDS 1 b 2 -> #1")
+		clustertest.Dialogue(writer, "HSETEX h EX 3 FIELDS 1 a 1 -> #1", "HSETEX h EX 5 FIELDS 1 b 2 -> #1")
 		time.Sleep(time.Second)
 		followEventsOfH(events)
 		tracker.Words("HELLO 3")
-		dialogue(tracker, "CLIENT TRACKING ON -> OK", "HGET h a -> 1")
-		dialogue(watcher, "WATCH h -> OK")
+		clustertest.Dialogue(tracker, "CLIENT TRACKING ON -> OK", "HGET h a -> 1")
+		clustertest.Dialogue(watcher, "WATCH h -> OK")
 		expectNext(events, "[message __keyspace@0__:h hexpired]")
 		expectNext(tracker, ">invalidate [h]<")
-		dialogue(watcher, "MULTI -> OK", "SET done 1 -> QUEUED", "EXEC -> nil", "DBSIZE -> #1")
+		clustertest.Dialogue(watcher, "MULTI -> OK", "SET done 1 -> QUEUED", "EXEC -> nil", "DBSIZE -> #1")
 		expectNext(events, "[message __keyspace@0__:h hexpired]")
 		expectNext(events, "[message __keyspace@0__:h del]")
-		dialogue(watcher, "DBSIZE -> #0")
+		clustertest.Dialogue(watcher, "DBSIZE -> #0")
 	})
 }
 
 func TestEventsOfFieldCommands(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		writer, events := c.Client(2), c.Client(2)
 		followEventsOfH(events)
 		time.Sleep(time.Second)
@@ -146,7 +138,7 @@ func TestEventsOfFieldCommands(t *testing.T) {
 
 func TestPipelinedFieldCommands(t *testing.T) {
 	c := newSite(t, 1).client(0, "2")
-	dialogue(c, "HSETEX h EX 100 FIELDS 3 a 1 b 2 c 3 -> #1", "SADD s a -> #1",
+	clustertest.Dialogue(c, "HSETEX h EX 100 FIELDS 3 a 1 b 2 c 3 -> #1", "SADD s a -> #1",
 		"HPERSIST h FIELDS 1 a -> [#1]", "HPERSIST h FIELDS 2 b -> -ERR The `numfields`", "HPERSIST h FIELDS 2 a b -> [#-1 #1]",
 		"HPERSIST s FIELDS 2 a -> -WRONGTYPE", "HPERSIST s FIELDS 1 a -> -WRONGTYPE", "HPERSIST s FIELDS 1 a -> -WRONGTYPE",
 		"HGETDEL h FIELDS 1 a -> [1]", "HGETDEL h FIELDS 2 a b -> [nil 2]", "HGETDEL h FIELDS 1 c -> [3]", "HGETDEL h FIELDS 1 c -> [nil]")
@@ -154,7 +146,7 @@ func TestPipelinedFieldCommands(t *testing.T) {
 
 func TestGoProgramsSeeFieldsExpire(t *testing.T) {
 	inEachMode(t, func(c *cluster.Cluster, reader int) {
-		dialogue(c.Client(1), "HSETEX h PX 20 FIELDS 1 short 1 -> #1", "HSETEX h EX 100 FIELDS 2 kept 2 changed 3 -> #1")
+		clustertest.Dialogue(c.Client(1), "HSETEX h PX 20 FIELDS 1 short 1 -> #1", "HSETEX h EX 100 FIELDS 2 kept 2 changed 3 -> #1")
 		time.Sleep(20 * time.Millisecond)
 		all, err := c.Nodes[reader].Do(c.T.Context(), cache.Command{Op: cache.GetMatching, Region: "R", Pattern: ".*"})
 		if err != nil || len(all.Elements) != 1 || fields.Count(all.Elements[0].Value.Bytes) != 2 {
@@ -170,7 +162,7 @@ func TestGoProgramsSeeFieldsExpire(t *testing.T) {
 			c.T.Fatal(err)
 		}
 		time.Sleep(10 * time.Millisecond)
-		dialogue(c.Client(1), "HTTL h FIELDS 3 short kept changed -> [#-2 #100 #-1]", "HGET h changed -> 4")
+		clustertest.Dialogue(c.Client(1), "HTTL h FIELDS 3 short kept changed -> [#-2 #100 #-1]", "HGET h changed -> 4")
 	})
 }
 
@@ -183,7 +175,7 @@ func TestReplicasAgreeOnFieldTTLs(t *testing.T) {
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+			clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
 				changeFieldsEverywhere(c, seed)
 				time.Sleep(20 * time.Second)
 				if a, b, d := fieldsOn(c, 1), fieldsOn(c, 2), fieldsOn(c, 3); a != b || a != d {
@@ -191,7 +183,7 @@ func TestReplicasAgreeOnFieldTTLs(t *testing.T) {
 				}
 			}, func(c *cluster.Options) {
 				c.Map = cluster.Same("0=Rep,1=A")
-				c.File = cluster.Same(orderedFile + "jcs.region.Rep.cacheattributes.Acks=0\n")
+				c.File = cluster.Same(clustertest.OrderedFile + "jcs.region.Rep.cacheattributes.Acks=0\n")
 			})
 		})
 	}
@@ -226,7 +218,7 @@ HGETEX $h PX $t FIELDS 1 $f|HPERSIST $h FIELDS 1 $f|HINCRBY $h $f 1|HDEL $h $f|H
 // fieldsOn returns a host's checksum of region Rep, followed by the fields and field expiry times of the hashes "1"
 // to "4".
 func fieldsOn(c *cluster.Cluster, host int) string {
-	client, all := c.Client(host), regionOn(c, host, "Rep").Checksum()
+	client, all := c.Client(host), clustertest.RegionOn(c, host, "Rep").Checksum()
 	for key := range strings.FieldsSeq("1 2 3 4") {
 		all += " " + client.Do("HGETALL", key) + client.Words("HPEXPIRETIME "+key+" FIELDS 3 1 2 3")
 	}
@@ -237,7 +229,7 @@ func fieldsOn(c *cluster.Cluster, host int) string {
 // deadlines.
 func TestFieldTTLsOutlastAPowerFailure(t *testing.T) {
 	for _, database := range []string{"0", "2", "3"} {
-		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 			c.Client(1).Run("SELECT "+database, "HSETEX h EX 5 FIELDS 3 short 1 prolonged 2 persisted 3", "HSETEX only EX 5 FIELDS 1 a 1",
 				"HPEXPIREAT h 4000000000000 FIELDS 1 prolonged", "HPERSIST h FIELDS 1 persisted", "HSETEX reborn PX 1 FIELDS 1 a 1", "EXPIRE reborn 9")
 			time.Sleep(time.Second)
@@ -246,10 +238,10 @@ func TestFieldTTLsOutlastAPowerFailure(t *testing.T) {
 			c.PowerFail(1, 2)
 			time.Sleep(time.Minute)
 			c.Boot(1, 2)
-			dialogue(c.Client(1), "SELECT "+database+" -> OK", "EXISTS only -> #0", "HGETALL reborn -> [b 2]",
+			clustertest.Dialogue(c.Client(1), "SELECT "+database+" -> OK", "EXISTS only -> #0", "HGETALL reborn -> [b 2]",
 				"HPEXPIRETIME h FIELDS 3 short prolonged persisted -> [#-2 #4000000000000 #-1]")
 			time.Sleep(time.Second) // as in Redis, DBSIZE counts an expired key until the primary has removed it
-			dialogue(c.Client(1), "SELECT "+database+" -> OK", "DBSIZE -> #2")
+			clustertest.Dialogue(c.Client(1), "SELECT "+database+" -> OK", "DBSIZE -> #2")
 		})
 	}
 }
@@ -269,9 +261,9 @@ func TestFieldsExpireInRemoteTier(t *testing.T) {
 // must hold only one key in memory.
 func fieldsExpireInTier(c *respconn.Conn) {
 	c.Until("#0", "HDEL", "connected", "yet")
-	dialogue(c, "HSETEX h PXAT 4000000000000 FIELDS 2 long 1 short 2 -> #1", "HSET only a 1 -> #1", "HPEXPIRE h 50 FIELDS 1 short -> [#1]",
+	clustertest.Dialogue(c, "HSETEX h PXAT 4000000000000 FIELDS 2 long 1 short 2 -> #1", "HSET only a 1 -> #1", "HPEXPIRE h 50 FIELDS 1 short -> [#1]",
 		"HPEXPIRE only 50 FIELDS 1 a -> [#1]", "HSETEX clock PX 50 FIELDS 1 a 1 -> #1")
 	c.Until("#0", "EXISTS", "clock")
-	dialogue(c, "KEYS o* -> []", "EXISTS only -> #0", "HGETALL h -> [long 1]", "SET other 1 -> OK", "HINCRBY h long 1 -> #2",
+	clustertest.Dialogue(c, "KEYS o* -> []", "EXISTS only -> #0", "HGETALL h -> [long 1]", "SET other 1 -> OK", "HINCRBY h long 1 -> #2",
 		"SET other 2 -> OK", "HPEXPIRETIME h FIELDS 2 long short -> [#4000000000000 #-2]")
 }

@@ -25,6 +25,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 	"lateral/lateraltest"
 )
@@ -379,7 +380,7 @@ func TestLargeValues(t *testing.T) {
 		t.Errorf("GET returned a different value of %d bytes, want the stored %d bytes", len(got), len(big))
 	}
 	c.Expect("-ERR string exceeds maximum allowed size (proto-max-bulk-len)", "SETRANGE", "big", "536870911", "xx")
-	expectError(c, "too large", "SETRANGE", "big", "67108863", "xx") // exceeds the limit of a replicated region
+	clustertest.ExpectError(c, "too large", "SETRANGE", "big", "67108863", "xx") // exceeds the limit of a replicated region
 }
 
 func TestRunEndsWithItsContext(t *testing.T) {

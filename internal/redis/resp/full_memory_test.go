@@ -13,9 +13,9 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // fullLimit is the maxmemory of these tests. Data may use 57% of it.
@@ -126,10 +126,10 @@ func TestRefusedCommandEvictsNothing(t *testing.T) {
 			client := c.Client(host)
 			client.Run("PERSIST page300")
 			expectNoEviction(c, func() {
-				expectError(client, "that maxmemory allows", "SET", "k", strings.Repeat("v", fullLimit/3))
-				expectError(client, "would store more", "SETRANGE", "k", fmt.Sprint(fullLimit/100*55), "v")
-				expectError(client, "working memory", strings.Fields("MGET"+strings.Repeat(" page300", 900))...)
-				expectError(client, "nothing was written", "EVAL", "for i = 1, 1e9 do redis.call('setex', i, 900, ARGV[1]) end", "0", largeValue[:500])
+				clustertest.ExpectError(client, "that maxmemory allows", "SET", "k", strings.Repeat("v", fullLimit/3))
+				clustertest.ExpectError(client, "would store more", "SETRANGE", "k", fmt.Sprint(fullLimit/100*55), "v")
+				clustertest.ExpectError(client, "working memory", strings.Fields("MGET"+strings.Repeat(" page300", 900))...)
+				clustertest.ExpectError(client, "nothing was written", "EVAL", "for i = 1, 1e9 do redis.call('setex', i, 900, ARGV[1]) end", "0", largeValue[:500])
 			})
 		}
 	})
@@ -156,8 +156,8 @@ func TestWorkMustFitOnEveryHost(t *testing.T) {
 			inFullClusterWith(t, map[int]int64{tight: 4 << 20}, true, func(c *cluster.Cluster) {
 				client := c.Client(3 - tight)
 				expectNoEviction(c, func() {
-					expectError(client, "raise maxmemory", append([]string{"SADD", "made"}, manyNames(3000)...)...)
-					expectError(client, "raise maxmemory", "SUNIONSTORE", "made", "set")
+					clustertest.ExpectError(client, "raise maxmemory", append([]string{"SADD", "made"}, manyNames(3000)...)...)
+					clustertest.ExpectError(client, "raise maxmemory", "SUNIONSTORE", "made", "set")
 				})
 				client.Expect("#0", "EXISTS", "made")
 				client.Expect("#1000", append([]string{"SADD", "made"}, manyNames(1000)...)...)
@@ -209,7 +209,7 @@ func TestForwardedReadIsMeasuredFirst(t *testing.T) {
 // Forwarded replies stay intact and in order when a multi-megabyte reply follows short replies in a pipeline. The
 // primary reuses the large reply's buffer for the whole batch.
 func TestLongForwardedReplyFollowsOthers(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client, value := c.Client(2), strings.Repeat("abcdefg", 400_000)
 		client.Do("SET", "k", value)
 		fmt.Fprint(client, "INCR n\r\nINCR n\r\nMGET k\r\nINCR n\r\n")
@@ -329,7 +329,7 @@ func TestHostThatCannotEvictPopsWholeCollections(t *testing.T) {
 
 // A large pop is rolled back if its script fails, and a later push does not alter the popped items.
 func TestLongPopsInTransactions(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		client.Do("EVAL", "for i = 1, 9000 do redis.call('rpush', 'k', i) end", "0")
 		const pop = "local all = redis.call('lpop', 'k', 5000) redis.call('lpush', 'k', 'new') "
@@ -345,7 +345,7 @@ func TestLongPopsInTransactions(t *testing.T) {
 // A long reply is streamed without being buffered in full, and stays complete even if its key is deleted while the
 // client reads.
 func TestLongRepliesGoOutInParts(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		writer, names := c.Client(2), manyNames(2000)
 		for _, command := range []string{"RPUSH list", "SADD set"} {
 			writer.Do(append(strings.Fields(command), names...)...)
@@ -367,24 +367,24 @@ func TestLongRepliesGoOutInParts(t *testing.T) {
 }
 
 func TestLongTransactionOfRemovalsIsUndoneWhole(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		const each = "for i = 1, 600 do "
 		client := c.Client(2)
 		client.Do("EVAL", each+"redis.call('set', i, i, 'ex', 900) redis.call('sadd', 'set'..i, i) end", "0")
-		before := contentsOf(client)
+		before := clustertest.ContentsOf(client)
 		const removals = each + "redis.call('del', i, 'set'..i, i, 'absent') if i % 100 == 0 then redis.call('set', i, 'again') end end "
 		expectPrefix(t, client.Do("EVAL", removals+"redis.call('set', string.rep('k', 70000), 1)", "0"), "-ERR")
-		expectContents(c.Client(1), before)
+		clustertest.ExpectContents(c.Client(1), before)
 		client.Do("EVAL", removals, "0")
 		for host := 1; host <= 2; host++ {
-			expectContents(c.Client(host), "100=again; 200=again; 300=again; 400=again; 500=again; 600=again")
+			clustertest.ExpectContents(c.Client(host), "100=again; 200=again; 300=again; 400=again; 500=again; 600=again")
 		}
 	})
 }
 
 // A command with many items is applied in batches, and must have the same effect as one command per item.
 func TestLongEditsEqualTheirItems(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		for _, q := range []struct{ command, item, remove, read string }{
 			{"SADD", "m%d", "SREM", "SORT_RO %s ALPHA"},
@@ -415,8 +415,8 @@ func TestLongEditsEqualTheirItems(t *testing.T) {
 }
 
 func TestLightHostShowsOnlyItsOwnMemory(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
-		makeCache(c)
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
+		clustertest.MakeCache(c)
 		writeLarge(c, 2, "page", 400, " EX 9000")
 		expectNoEviction(c, func() { node.OfNode(c.Nodes[3].Node).SetMemoryOverhead(0) })
 		full, light := c.Nodes[1].Memory(), c.Nodes[3].Memory()

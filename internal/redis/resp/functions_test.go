@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
@@ -96,7 +97,7 @@ func TestMissedLibrarySurvivesACrashAfterCatchingUp(t *testing.T) {
 }
 
 func TestEveryHostRunsAnAcknowledgedLibrary(t *testing.T) {
-	withLights(t, 2, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
 		c.Delay(1, 2, 10*time.Millisecond)
 		for _, host := range c.Running() {
 			c.Client(host).Expect("app", "FUNCTION", "LOAD", "REPLACE", versionedLibrary(host))
@@ -136,7 +137,7 @@ func TestOnlyOneConcurrentLoadGetsAFunctionName(t *testing.T) {
 }
 
 func TestLibraryChangesInTransactions(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		for _, host := range c.Running() {
 			conn := c.Client(host)
 			queue := func(version int) {
@@ -225,7 +226,7 @@ func TestRepeatedCallChangesVariablesOnce(t *testing.T) {
 }
 
 func TestLibraryVariablesFollowThePrimary(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Expect("counter", "FUNCTION", "LOAD", countingLibrary)
 		light := c.Client(3)
 		light.Expect("#1", "FCALL", "count", "0")

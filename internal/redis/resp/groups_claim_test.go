@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
@@ -38,16 +39,16 @@ func testBlockedClaims(t *testing.T, connect func() *respconn.Conn) {
 
 	// A consumer that waits for a longer idle time does not delay the consumer behind it.
 	workers[0].Send(strings.Fields(strings.Replace(claimJob, "2500", "9000", 1))...)
-	settle()
+	clustertest.Settle()
 	workers[1].Send(strings.Fields(claimJob)...)
 	await(workers[1], "2", 2500*time.Millisecond)
 
-	dialogue(owner, "XNACK jobs g SILENT IDS 1 1 -> #1")
+	clustertest.Dialogue(owner, "XNACK jobs g SILENT IDS 1 1 -> #1")
 	await(workers[0], "2", 0)
 }
 
 func TestBlockedConsumerClaimsIdleAndReleasedEntries(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		for host := range c.Nodes {
 			testBlockedClaims(t, func() *respconn.Conn { return c.Client(host) })
 		}
@@ -63,7 +64,7 @@ var releaseTwoJobs = []string{"XGROUP CREATE jobs g 0 MKSTREAM", "XADD jobs 1 f 
 // expectReleasedJobs checks the result of releaseTwoJobs, and claims the released entries.
 func expectReleasedJobs(c *respconn.Conn) {
 	c.T.Helper()
-	dialogue(c, "XPENDING jobs g -> [#3 1-0 3-0 [[ann 1]]]",
+	clustertest.Dialogue(c, "XPENDING jobs g -> [#3 1-0 3-0 [[ann 1]]]",
 		"XPENDING jobs g IDLE 300000 - + 9 -> [[1-0  #-1 #0] [3-0  #-1 #9223372036854775807]]")
 	expectReplyStart(c, "[[name g consumers #1 ", "XINFO", "GROUPS", "jobs")
 	for _, id := range []string{"3-0", "1-0"} {
@@ -93,21 +94,21 @@ func TestReleasedEntriesInPayloads(t *testing.T) {
 
 	for _, theirs := range []*respconn.Conn{redis8, respconn.Dial(t, redistest.Valkey9.Start(t).Addr())} {
 		theirs.Expect("OK", "RESTORE", "jobs", "0", payload, "REPLACE")
-		dialogue(theirs, "XAUTOCLAIM jobs g bob 300000 0 JUSTID -> [0-0 [1-0 3-0] []]")
+		clustertest.Dialogue(theirs, "XAUTOCLAIM jobs g bob 300000 0 JUSTID -> [0-0 [1-0 3-0] []]")
 	}
 }
 
 // INCREX sends the events of an increment and of a changed TTL, on every host.
 func TestEventsOfIncrEX(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
-		dialogue(c.Client(1), "CONFIG SET notify-keyspace-events Kg -> OK")
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.Dialogue(c.Client(1), "CONFIG SET notify-keyspace-events Kg -> OK")
 		for host := range c.Nodes {
 			subscriber := c.Client(host)
 			subscriber.Expect("[subscribe __keyspace@0__:k #1]", "SUBSCRIBE", "__keyspace@0__:k")
-			settle()
+			clustertest.Settle()
 			c.Client(2).Try("INCREX k EX 100", "INCREX k EX 100 ENX", "INCREX k UBOUND 0 PERSIST", "INCREX k PERSIST", "INCREX k PERSIST", "INCREX k EXAT 1")
 			for _, event := range []string{"expire", "persist", "del"} {
-				expectReplies(subscriber, "[message __keyspace@0__:k "+event+"]")
+				clustertest.ExpectReplies(subscriber, "[message __keyspace@0__:k "+event+"]")
 			}
 		}
 	})

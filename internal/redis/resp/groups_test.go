@@ -14,6 +14,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -22,12 +23,12 @@ func TestGroupsAreRefusedWithoutOneOrder(t *testing.T) {
 	for db, mode := range map[string]string{"1": "Inv has Mode=invalidate", "2": "Rep has Mode=replicate"} {
 		refused := " -> -ERR consumer groups need ordered writes, but region " + mode + ": use a region with Mode=ordered"
 		c := s.client(0, db)
-		dialogue(c, "XADD s 1 f v -> 1-0")
+		clustertest.Dialogue(c, "XADD s 1 f v -> 1-0")
 		for _, request := range splitShapes(`XGROUP CREATE s g 0|XREADGROUP GROUP g c STREAMS s >|XACK s g 1|XPENDING s g
 			XCLAIM s g c 0 1|XAUTOCLAIM s g c 0 0|XINFO STREAM s|XSETID s 2`) {
-			dialogue(c, request+refused)
+			clustertest.Dialogue(c, request+refused)
 		}
-		dialogue(s.client(0, "0"), "XGROUP CREATE t"+db+" g 0 MKSTREAM -> OK", "MOVE t"+db+" "+db+refused, "EXISTS t"+db+" -> #1")
+		clustertest.Dialogue(s.client(0, "0"), "XGROUP CREATE t"+db+" g 0 MKSTREAM -> OK", "MOVE t"+db+" "+db+refused, "EXISTS t"+db+" -> #1")
 	}
 }
 
@@ -36,30 +37,30 @@ const readJob = "XREADGROUP GROUP g worker COUNT 1 BLOCK 60000 STREAMS jobs >"
 func job(id int) string { return fmt.Sprintf("[[jobs [[%d-0 [f v]]]]]", id) }
 
 func TestBlockedConsumersFollowThePrimary(t *testing.T) {
-	inPersistentCluster(t, 3, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 3, func(c *cluster.Cluster) {
 		three := c.Client(3)
-		dialogue(three, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+		clustertest.Dialogue(three, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
 		workers := []*respconn.Conn{c.Client(2), c.Client(1), c.Client(3)}
 		for _, w := range workers {
 			w.Send(strings.Fields(readJob)...)
-			settle()
+			clustertest.Settle()
 		}
-		dialogue(three, "XADD jobs 1 f v -> 1-0")
-		expectReplies(workers[0], job(1))
+		clustertest.Dialogue(three, "XADD jobs 1 f v -> 1-0")
+		clustertest.ExpectReplies(workers[0], job(1))
 
 		heir := handOver(c)
-		dialogue(three, "XADD jobs 2 f v -> 2-0", "XADD jobs 3 f v -> 3-0")
+		clustertest.Dialogue(three, "XADD jobs 2 f v -> 2-0", "XADD jobs 3 f v -> 3-0")
 		if got := sorted(workers[1].Receive() + " " + workers[2].Receive()); got != sorted(job(2)+" "+job(3)) {
 			t.Errorf("workers received %s after the handover, want jobs 2 and 3", got)
 		}
 
 		workers[1].Send(strings.Fields(readJob)...)
-		settle()
+		clustertest.Settle()
 		c.Kill(heir)
 		three = c.Client(5 - heir)
-		dialogue(three, "XADD jobs 4 f v -> 4-0")
-		expectReplies(workers[1], job(4))
-		dialogue(three, "XAUTOCLAIM jobs g heir 0 0 JUSTID -> [0-0 [1-0 2-0 3-0 4-0] []]")
+		clustertest.Dialogue(three, "XADD jobs 4 f v -> 4-0")
+		clustertest.ExpectReplies(workers[1], job(4))
+		clustertest.Dialogue(three, "XAUTOCLAIM jobs g heir 0 0 JUSTID -> [0-0 [1-0 2-0 3-0 4-0] []]")
 	})
 }
 
@@ -73,7 +74,7 @@ func testEndsOfAGroup(t *testing.T, writer, worker *respconn.Conn) {
 	for request, want := range endsOfAGroup {
 		writer.Try("DEL jobs", "XGROUP CREATE jobs g 0 MKSTREAM")
 		worker.Send(strings.Fields(strings.Replace(readJob, "60000", "600000", 1))...)
-		settle()
+		clustertest.Settle()
 		writer.Words(request)
 		if got := worker.Receive(); !strings.HasPrefix(got, want) {
 			t.Errorf("after %s: %s, want %s", request, got, want)
@@ -82,7 +83,7 @@ func testEndsOfAGroup(t *testing.T, writer, worker *respconn.Conn) {
 }
 
 func TestBlockedConsumerFailsWithItsGroup(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		testEndsOfAGroup(t, c.Client(1), c.Client(2))
 		testEndsOfAGroup(t, c.Client(2), c.Client(1))
 	})
@@ -93,16 +94,16 @@ func TestBlockedConsumerFailsWithItsGroup(t *testing.T) {
 // other consumers are blocked.
 func testIdleConsumers(t *testing.T, connect func() *respconn.Conn, writes func() uint64) {
 	poller := connect()
-	dialogue(poller, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+	clustertest.Dialogue(poller, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
 	var blocked []*respconn.Conn
 	for i := range 5 {
 		blocked = append(blocked, connect())
 		blocked[i].Send(strings.Fields(strings.Replace(readJob, "worker", fmt.Sprint("blocked", i), 1))...)
-		settle()
+		clustertest.Settle()
 	}
 	before := writes()
 	for began := time.Now(); time.Since(began) < 2900*time.Millisecond; {
-		dialogue(poller, "XREADGROUP GROUP g poller BLOCK 50 STREAMS jobs > -> nil", "XREADGROUP GROUP g poller STREAMS jobs 0 -> [[jobs []]]",
+		clustertest.Dialogue(poller, "XREADGROUP GROUP g poller BLOCK 50 STREAMS jobs > -> nil", "XREADGROUP GROUP g poller STREAMS jobs 0 -> [[jobs []]]",
 			"XAUTOCLAIM jobs g poller 0 0 -> [0-0 [] []]", "XACK jobs g 1 -> #0")
 	}
 	if n := writes() - before; n != 3 {
@@ -112,8 +113,8 @@ func testIdleConsumers(t *testing.T, connect func() *respconn.Conn, writes func(
 		poller.Words(fmt.Sprintf("XADD jobs %d f v", i+1))
 		defer c.Receive()
 	}
-	settle()
-	dialogue(poller, "XREADGROUP GROUP g poller STREAMS jobs > -> nil")
+	clustertest.Settle()
+	clustertest.Dialogue(poller, "XREADGROUP GROUP g poller STREAMS jobs > -> nil")
 }
 
 // puts returns a function that counts the writes to all regions of a node.
@@ -127,7 +128,7 @@ func puts(n *lateral.Node) func() uint64 {
 }
 
 func TestIdleConsumersHardlyWrite(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		testIdleConsumers(t, func() *respconn.Conn { return c.Client(2) }, puts(c.Nodes[1].Node))
 	})
 	inExactCluster(t, func(m *cluster.Cluster, primary int) {
@@ -138,16 +139,16 @@ func TestIdleConsumersHardlyWrite(t *testing.T) {
 func TestBlockedConsumerWaitsOutAMissingMajority(t *testing.T) {
 	inExactCluster(t, func(m *cluster.Cluster, primary int) {
 		c, worker := m.Client(primary), m.Client(primary)
-		dialogue(worker, readJob+" -> -NOGROUP")
-		dialogue(c, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
+		clustertest.Dialogue(worker, readJob+" -> -NOGROUP")
+		clustertest.Dialogue(c, "XGROUP CREATE jobs g 0 MKSTREAM -> OK")
 		worker.Send(strings.Fields(readJob)...)
-		settle()
+		clustertest.Settle()
 		m.Isolate(primary)
 		time.Sleep(20 * time.Second)
 		m.Heal()
 		time.Sleep(20 * time.Second)
-		dialogue(c, "XADD jobs 1 f v -> 1-0")
-		expectReplies(worker, job(1))
+		clustertest.Dialogue(c, "XADD jobs 1 f v -> 1-0")
+		clustertest.ExpectReplies(worker, job(1))
 	})
 }
 
@@ -159,15 +160,15 @@ var groupRequests = []string{
 
 func TestEventsOfGroups(t *testing.T) {
 	expect := func(subscriber, writer *respconn.Conn, requests []string, events string) {
-		dialogue(subscriber, "CONFIG SET notify-keyspace-events KA -> OK")
+		clustertest.Dialogue(subscriber, "CONFIG SET notify-keyspace-events KA -> OK")
 		subscriber.Expect("[subscribe __keyspace@0__:k #1]", "SUBSCRIBE", "__keyspace@0__:k")
-		settle()
+		clustertest.Settle()
 		writer.Try(requests...)
 		for _, want := range strings.Fields(events) {
-			expectReplies(subscriber, "[message __keyspace@0__:k "+want+"]")
+			clustertest.ExpectReplies(subscriber, "[message __keyspace@0__:k "+want+"]")
 		}
 	}
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		for host := 1; host <= 2; host++ {
 			expect(c.Client(host), c.Client(2), groupRequests, `xgroup-create xadd xgroup-createconsumer xgroup-createconsumer
 				xgroup-setid xgroup-delconsumer xsetid xgroup-destroy del`)
@@ -177,15 +178,15 @@ func TestEventsOfGroups(t *testing.T) {
 
 // A consumer on a partitioned host waits, so no entry is delivered twice or skipped.
 func TestGroupsThroughAPartition(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		one, two := c.Client(1), c.Client(2)
 		one.Try("XGROUP CREATE jobs g 0 MKSTREAM", "XADD jobs 1 f v", "XADD jobs 2 f v", "XREADGROUP GROUP g ann COUNT 1 STREAMS jobs >")
 		c.Isolate(1)
 		time.AfterFunc(10*time.Second, c.Heal)
-		dialogue(one, "XACK jobs g 1 -> #1", "XREADGROUP GROUP g ann STREAMS jobs > -> "+job(2), "XADD jobs 3 f v -> 3-0")
-		dialogue(two, "XREADGROUP GROUP g bob STREAMS jobs > -> "+job(3))
+		clustertest.Dialogue(one, "XACK jobs g 1 -> #1", "XREADGROUP GROUP g ann STREAMS jobs > -> "+job(2), "XADD jobs 3 f v -> 3-0")
+		clustertest.Dialogue(two, "XREADGROUP GROUP g bob STREAMS jobs > -> "+job(3))
 		for _, side := range []*respconn.Conn{one, two} {
-			dialogue(side, "XLEN jobs -> #3", "XPENDING jobs g -> [#2 2-0 3-0 [[ann 1] [bob 1]]]")
+			clustertest.Dialogue(side, "XLEN jobs -> #3", "XPENDING jobs g -> [#2 2-0 3-0 [[ann 1] [bob 1]]]")
 		}
 	})
 }
@@ -206,20 +207,20 @@ jcs.auxiliary.DC.attributes.DiskPath=%[2]s
 	}
 	c, worker := start(), s.client(0, "0")
 	const evict = "SET other v -> OK"
-	dialogue(c, "XGROUP CREATE jobs g 0 MKSTREAM -> OK", evict)
+	clustertest.Dialogue(c, "XGROUP CREATE jobs g 0 MKSTREAM -> OK", evict)
 	worker.Send(strings.Fields(readJob)...)
 	awaitBlocked(c, 1)
-	dialogue(c, evict, "XADD jobs 1 f v -> 1-0", evict, "XADD jobs 2 f v -> 2-0", evict)
-	expectReplies(worker, job(1))
+	clustertest.Dialogue(c, evict, "XADD jobs 1 f v -> 1-0", evict, "XADD jobs 2 f v -> 2-0", evict)
+	clustertest.ExpectReplies(worker, job(1))
 	if err := s.nodes[0].Close(); err != nil {
 		t.Fatal(err)
 	}
 	c = start()
-	dialogue(c, "XREADGROUP GROUP g worker STREAMS jobs 0 -> "+job(1), evict, readJob+" -> "+job(2), evict, "XACK jobs g 1 2 -> #2")
+	clustertest.Dialogue(c, "XREADGROUP GROUP g worker STREAMS jobs 0 -> "+job(1), evict, readJob+" -> "+job(2), evict, "XACK jobs g 1 2 -> #2")
 	worker = s.client(1, "0")
 	worker.Send(strings.Fields(readJob)...)
 	awaitBlocked(c, 1)
-	dialogue(c, "DEL jobs -> #1")
+	clustertest.Dialogue(c, "DEL jobs -> #1")
 	if got := worker.Receive(); !strings.HasPrefix(got, "-NOGROUP") {
 		t.Errorf("blocked XREADGROUP after DEL = %s, want NOGROUP", got)
 	}

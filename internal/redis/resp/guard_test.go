@@ -21,13 +21,14 @@ import (
 	"lateral/internal/redis/keyloss"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/transfer/backup"
 )
 
 const guardedSessions = 200
 
 func storeSessions(c *cluster.Cluster) {
-	makeCache(c)
+	clustertest.MakeCache(c)
 	client := c.Client(1)
 	for i := range guardedSessions {
 		client.Run(fmt.Sprintf("SET session:%d %0100d EX 9000", i, i))
@@ -46,7 +47,7 @@ func TestKeysThatConfigSetEvictsCanBeRestored(t *testing.T) {
 		"transaction": {host: 2, requests: []string{"MULTI", lower, "EXEC"}},
 		"policy":      {host: 2, requests: []string{"CONFIG SET maxmemory-policy noeviction", lower, "CONFIG SET maxmemory-policy volatile-lru"}},
 		"light host":  {cluster.Options{Hosts: 3, Light: 3}, 3, []string{lower}},
-		"witness":     {withSettings(3, map[int]string{3: "Witness=true"}), 3, []string{lower}},
+		"witness":     {clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), 3, []string{lower}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, x.options, func(c *cluster.Cluster) {
@@ -54,12 +55,12 @@ func TestKeysThatConfigSetEvictsCanBeRestored(t *testing.T) {
 				c.Client(x.host).Run(x.requests...)
 				time.Sleep(time.Second) // EXEC does not wait until the other hosts have the setting
 				c.Client(1).Run("SET evicts 1 EX 9000")
-				if left, _ := number(c.Client(2).Words("DBSIZE")); left > 10 {
+				if left, _ := clustertest.Number(c.Client(2).Words("DBSIZE")); left > 10 {
 					t.Fatalf("%d keys are left, want at most 10", left)
 				}
 				c.Client(2).Run("CONFIG SET maxmemory-db0 0", "DEL evicts", "SET later 1")
-				restoreOn(c, 2, "before-limit")
-				dialogue(c.Client(1), fmt.Sprint("DBSIZE -> #", guardedSessions+1), "GET later -> 1")
+				clustertest.RestoreOn(c, 2, "before-limit")
+				clustertest.Dialogue(c.Client(1), fmt.Sprint("DBSIZE -> #", guardedSessions+1), "GET later -> 1")
 			})
 		})
 	}
@@ -80,7 +81,7 @@ func TestConfigSetIsRefusedIfItsVictimsCannotBeSaved(t *testing.T) {
 				t.Errorf("%v = %s, want an error that the keys cannot be saved", requests, reply)
 			}
 		}
-		dialogue(client, "SET one more -> OK", fmt.Sprint("DBSIZE -> #", guardedSessions+1), "CONFIG SET maxmemory-db0 1mb -> OK",
+		clustertest.Dialogue(client, "SET one more -> OK", fmt.Sprint("DBSIZE -> #", guardedSessions+1), "CONFIG SET maxmemory-db0 1mb -> OK",
 			"CONFIG SET keep-flushed off -> OK", "CONFIG SET maxmemory-db0 512 -> OK")
 	})
 }
@@ -89,12 +90,12 @@ func TestConfigSetIsRefusedIfItsVictimsCannotBeSaved(t *testing.T) {
 func TestSavedPrefixIsListed(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		storeSessions(c)
-		conn := recallOn(c, 2).Conn
+		conn := clustertest.RecallOn(c, 2).Conn
 		request, _ := json.Marshal(keyloss.Request{Removal: &keyloss.Removal{Region: "RespDB0", Prefix: []byte("session:19")}, Save: true})
 		if _, err := conn.Do("LATERAL.GUARD", string(request)); err != nil {
 			t.Fatal(err)
 		}
-		if keys := *pointsOn(c, 1, "before-rm", 1)[0].Keys; keys != 11 {
+		if keys := *clustertest.PointsOn(c, 1, "before-rm", 1)[0].Keys; keys != 11 {
 			t.Errorf("%d keys were saved, want 11", keys)
 		}
 	})
@@ -104,7 +105,7 @@ func TestSavedPrefixIsListed(t *testing.T) {
 func guardPrefixOn(c *cluster.Cluster, host int, prefix string) (outcome keyloss.Outcome) {
 	c.T.Helper()
 	request, _ := json.Marshal(keyloss.Request{Removal: &keyloss.Removal{Region: "RespDB0", Prefix: []byte(prefix)}, Save: true})
-	reply, err := recallOn(c, host).Conn.Do("LATERAL.GUARD", string(request))
+	reply, err := clustertest.RecallOn(c, host).Conn.Do("LATERAL.GUARD", string(request))
 	if err == nil {
 		err = json.Unmarshal([]byte(reply.Text), &outcome)
 	}
@@ -124,7 +125,7 @@ func TestGuardOnHostsWithoutKeys(t *testing.T) {
 			t.Errorf("outcome on a replica = %+v, want a point to restore locally", o)
 		}
 	})
-	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		storeSessions(c)
 		if o := guardPrefixOn(c, 3, "session:"); len(o.Effects) > 0 || !strings.Contains(o.Failure, "witness") {
 			t.Errorf("outcome on a witness = %+v, want a refusal", o)
@@ -155,7 +156,7 @@ func TestGuardWarnsOfKeysThatItCannotSave(t *testing.T) {
 func TestMaxClientsDoesNotLockTheOperatorOut(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Client(2).Run("CONFIG SET maxclients 1")
-		if _, err := recallOn(c, 2).Conn.Do("LATERAL.CONFIG", "set", "maxclients", "100"); err != nil {
+		if _, err := clustertest.RecallOn(c, 2).Conn.Do("LATERAL.CONFIG", "set", "maxclients", "100"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -216,17 +217,17 @@ func TestGuardSavesTheKeysOfATier(t *testing.T) {
 		if _, err := c.Nodes[2].Do(c.T.Context(), cache.Command{Op: cache.RemovePrefix, Region: "RespDB0", Key: "session:"}); err != nil {
 			t.Fatal(err)
 		}
-		dialogue(client, "DBSIZE -> #0")
-		restoreOn(c, 2, "before-rm")
-		dialogue(client, allKeys)
+		clustertest.Dialogue(client, "DBSIZE -> #0")
+		clustertest.RestoreOn(c, 2, "before-rm")
+		clustertest.Dialogue(client, allKeys)
 
 		client.Run("CONFIG SET maxmemory-db0 512", "SET evicts 1 EX 9000")
 		time.Sleep(time.Minute)
-		if left, _ := number(client.Words("DBSIZE")); left > guardedSessions/2 {
+		if left, _ := clustertest.Number(client.Words("DBSIZE")); left > guardedSessions/2 {
 			t.Fatalf("%d keys are left, want at most half of the sessions", left)
 		}
 		client.Run("CONFIG SET maxmemory-db0 0", "DEL evicts")
-		restoreOn(c, 2, "before-limit")
-		dialogue(client, allKeys, fmt.Sprintf("GET session:7 -> %0100d", 7))
+		clustertest.RestoreOn(c, 2, "before-limit")
+		clustertest.Dialogue(client, allKeys, fmt.Sprintf("GET session:7 -> %0100d", 7))
 	})
 }

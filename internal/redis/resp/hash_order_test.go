@@ -11,6 +11,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/transfer/rdb"
 )
 
@@ -30,7 +31,7 @@ func TestSmallHashKeepsItsOrderOnEveryHost(t *testing.T) {
 		client := c.Client(2)
 		client.Run("HSET h a 0 tokens 0 last 2", "HSET h 7 3 b 4", "HDEL h a", "HINCRBY h 3 5", "HSET h a 6 tokens 1",
 			"COPY h timed", "HEXPIRE timed 9000 FIELDS 1 last")
-		dialogue(client, "HGETALL h -> [tokens 1 last 2 7 3 b 4 3 5 a 6]", "HVALS h -> [1 2 3 4 5 6]", "HSCAN h 0 COUNT 1 NOVALUES -> [0 [tokens last 7 b 3 a]]")
+		clustertest.Dialogue(client, "HGETALL h -> [tokens 1 last 2 7 3 b 4 3 5 a 6]", "HVALS h -> [1 2 3 4 5 6]", "HSCAN h 0 COUNT 1 NOVALUES -> [0 [tokens last 7 b 3 a]]")
 		client.Expect("last", "EVAL", "return redis.call('HGETALL', KEYS[1])[3]", "1", "h")
 		client.Send("DUMP", "timed")
 		client.Expect("OK", "RESTORE", "restored", "0", client.Reply().Text)
@@ -55,10 +56,10 @@ func TestSmallHashKeepsItsOrderOnEveryHost(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.Client(2).Run("FLUSHALL")
 		time.Sleep(5 * time.Second)
-		for _, point := range []string{"flush", pointsOn(c, 2, "backup", 3)[0].Name} {
+		for _, point := range []string{"flush", clustertest.PointsOn(c, 2, "backup", 3)[0].Name} {
 			for _, host := range c.Running() {
 				c.Client(host).Run("DEL h timed restored")
-				restoreOn(c, host, point)
+				clustertest.RestoreOn(c, host, point)
 				expectFieldOrder(c, "the restore of "+point, keys...)
 			}
 		}
@@ -73,7 +74,7 @@ func TestImportKeepsTheOrderOfSmallHashes(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		for _, host := range c.Running() {
 			c.Client(host).Run("DEL h")
-			(&importRun{host: host}).mustLoad(c, []rdb.Entry{{Key: "h", Value: hash}})
+			(&clustertest.ImportRun{Host: host}).MustLoad(c, []rdb.Entry{{Key: "h", Value: hash}})
 			expectFieldOrder(c, "an import", "h")
 		}
 	})

@@ -14,17 +14,11 @@ import (
 
 	"lateral"
 	"lateral/internal/base/cache"
-	"lateral/internal/cluster/invitation"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 )
-
-// withSettings returns cluster options with extra configuration lines per host. Multicast discovery is off, as in
-// a cloud.
-func withSettings(hosts int, lines map[int]string) cluster.Options {
-	return cluster.Options{Hosts: hosts, File: func(host int) string { return invitation.Regions + "UdpDiscoveryEnabled=false\n" + lines[host] }}
-}
 
 func expectProblems(t *testing.T, n *lateral.Node, want ...string) {
 	t.Helper()
@@ -38,12 +32,12 @@ func expectProblems(t *testing.T, n *lateral.Node, want ...string) {
 }
 
 func TestWitnessHoldsNothing(t *testing.T) {
-	cluster.Run(t, withSettings(2, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(2, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		c.Client(2).Expect("OK", "SET", "k", "v")
 		c.Boot(3)
 		c.Client(2).Expect("OK", "SET", "k", "w")
 		const refusal = " -> -ERR this host is a witness"
-		dialogue(c.Client(3), "PING"+refusal, "GET k"+refusal, "SET k x"+refusal, "FLUSHALL"+refusal, "SELECT 1 -> OK", "DBSIZE"+refusal)
+		clustertest.Dialogue(c.Client(3), "PING"+refusal, "GET k"+refusal, "SET k x"+refusal, "FLUSHALL"+refusal, "SELECT 1 -> OK", "DBSIZE"+refusal)
 		if st := c.Nodes[3].Status(); st.Regions[0].Elements != 0 || strings.Contains(c.Client(3).Words("INFO persistence"), "loading:1") {
 			t.Errorf("regions of the witness = %+v, want them empty and not loading", st.Regions)
 		}
@@ -57,7 +51,7 @@ func TestWitnessHoldsNothing(t *testing.T) {
 
 func TestRemovedHostTakesNoJobWithIt(t *testing.T) {
 	for _, delay := range []time.Duration{0, 2, 5, 10, 15, 20, 30, 40, 60, 500} {
-		cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 			primary, leaver := c.AwaitPrimary(), c.Replicas()[0]
 			c.Delay(primary, leaver, 10*time.Millisecond)
 			worker, producer := c.Client(leaver), c.Client(primary)
@@ -86,7 +80,7 @@ func TestRemovedHostTakesNoJobWithIt(t *testing.T) {
 
 func TestHostIsMissingUntilRemoved(t *testing.T) {
 	lab.Slow(t)
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 		c.Client(2).Expect("OK", "SET", "k", "v")
 		c.Isolate(3)
 		time.Sleep(5 * time.Minute)
@@ -101,21 +95,21 @@ func TestHostIsMissingUntilRemoved(t *testing.T) {
 		if _, err := c.Nodes[2].Forget("h3"); err != nil {
 			t.Fatal(err)
 		}
-		dialogue(c.Client(3), "FLUSHALL -> -LOADING")
+		clustertest.Dialogue(c.Client(3), "FLUSHALL -> -LOADING")
 		c.Stop(3)
 		c.Heal()
 		c.Start(3)
 		time.Sleep(time.Minute)
 		expectProblems(t, c.Nodes[1].Node)
 		expectProblems(t, c.Nodes[3].Node, "host-removed")
-		dialogue(c.Client(3), "FLUSHALL -> -LOADING")
+		clustertest.Dialogue(c.Client(3), "FLUSHALL -> -LOADING")
 		c.Client(2).Expect("v", "GET", "k")
 	})
 }
 
 // A crashed host rejoins the cluster when it restarts with the same disk at a new address, as a Kubernetes pod does.
 func TestCrashedHostReturnsElsewhere(t *testing.T) {
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 		c.Client(2).Expect("OK", "SET", "k", "v")
 		c.Isolate(3)
 		c.Kill(3)
@@ -132,7 +126,7 @@ func TestCrashedHostReturnsElsewhere(t *testing.T) {
 }
 
 func TestDeadEphemeralHostNeedsNoOperator(t *testing.T) {
-	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
 		c.Isolate(3)
 		time.Sleep(time.Minute)
 		for _, host := range []int{1, 2} {
@@ -147,7 +141,7 @@ func TestDeadEphemeralHostNeedsNoOperator(t *testing.T) {
 // A host with Ephemeral=true is removed from the cluster during a long partition. Afterwards, it must rejoin with the
 // current data.
 func TestDroppedEphemeralHostReturns(t *testing.T) {
-	cluster.Run(t, withSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Ephemeral=true"}), func(c *cluster.Cluster) {
 		c.Client(2).Expect("OK", "MSET", "stays", "v", "goes", "v")
 		c.Isolate(3)
 		time.Sleep(time.Minute)
@@ -160,7 +154,7 @@ func TestDroppedEphemeralHostReturns(t *testing.T) {
 }
 
 func TestInviterWithoutItsDiskIsFound(t *testing.T) {
-	options, dir := withSettings(2, nil), "/state"
+	options, dir := clustertest.WithSettings(2, nil), "/state"
 	options.ConfigureNode = func(_ int, config *lateral.Config) { config.StateDir = dir }
 	cluster.Run(t, options, func(c *cluster.Cluster) {
 		for round := range 5 {
@@ -179,16 +173,16 @@ func TestInviterWithoutItsDiskIsFound(t *testing.T) {
 }
 
 func TestInvitedHostFoundsNothing(t *testing.T) {
-	cluster.Run(t, withSettings(1, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(1, nil), func(c *cluster.Cluster) {
 		c.Stop(1)
 		c.Start(2)
 		time.Sleep(2 * time.Minute)
-		dialogue(c.Client(2), "SET k v -> -LOADING")
+		clustertest.Dialogue(c.Client(2), "SET k v -> -LOADING")
 		expectProblems(t, c.Nodes[2].Node, "host-unadmitted")
 		if _, err := c.Nodes[2].Takeover(c.T.Context(), true); err != nil {
 			t.Fatal(err)
 		}
-		dialogue(c.Client(2), "SET k v -> OK")
+		clustertest.Dialogue(c.Client(2), "SET k v -> OK")
 	})
 }
 
@@ -220,7 +214,7 @@ func TestRefusedWritesShowOnEveryHost(t *testing.T) {
 }
 
 func TestHostWithoutItsListFoundsNothing(t *testing.T) {
-	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(2, nil), func(c *cluster.Cluster) {
 		time.Sleep(2 * time.Second)
 		c.Stop(1)
 		c.Client(2).Run("SET k later")
@@ -231,7 +225,7 @@ func TestHostWithoutItsListFoundsNothing(t *testing.T) {
 		for range 2 {
 			c.Start(1)
 			time.Sleep(2 * time.Minute)
-			dialogue(c.Client(1), "SET k v -> -LOADING")
+			clustertest.Dialogue(c.Client(1), "SET k v -> -LOADING")
 			c.Stop(1)
 		}
 		c.Heal()

@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
 func idleTime(conn *respconn.Conn, key string) int {
 	conn.T.Helper()
 	reply := conn.Do("OBJECT", "IDLETIME", key)
-	seconds, ok := number(reply)
+	seconds, ok := clustertest.Number(reply)
 	if !ok {
 		conn.T.Fatalf("OBJECT IDLETIME %s = %s, want a number", key, reply)
 	}
@@ -29,7 +30,7 @@ func TestIdleTimeCountsTheReadsOfAllHosts(t *testing.T) {
 	const maxError = 11 // seconds
 	for _, policy := range strings.Fields("volatile-lru allkeys-lru noeviction volatile-ttl allkeys-random allkeys-lrm") {
 		t.Run(policy, func(t *testing.T) {
-			withLights(t, 1, func(c *cluster.Cluster) {
+			clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 				conns := []*respconn.Conn{c.Client(1), c.Client(2), c.Client(3)}
 				conns[0].Run("CONFIG SET maxmemory-policy "+policy, "SET unused v")
 				for i := range conns {
@@ -59,7 +60,7 @@ func TestIdleTimeCountsTheReadsOfAllHosts(t *testing.T) {
 }
 
 func TestFrequencyCountsTheReadsOfAllHosts(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("CONFIG SET maxmemory-policy allkeys-lfu lfu-log-factor 0", "SET k v")
 		for host := 1; host <= 3; host++ {
 			for conn, i := c.Client(host), 0; i < 20; i++ {
@@ -68,7 +69,7 @@ func TestFrequencyCountsTheReadsOfAllHosts(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		for host := 1; host <= 3; host++ {
-			if frequency, _ := number(c.Client(host).Do("OBJECT", "FREQ", "k")); frequency < 60 {
+			if frequency, _ := clustertest.Number(c.Client(host).Do("OBJECT", "FREQ", "k")); frequency < 60 {
 				t.Errorf("OBJECT FREQ on h%d = %d after 60 reads, want at least 60", host, frequency)
 			}
 		}
@@ -105,7 +106,7 @@ MULTI|MEMORY USAGE k|TTL k|EXEC
 EVAL_RO return(redis.call('type',KEYS[1])) 1 k
 EVAL return(redis.call('ttl',KEYS[1])) 1 k`
 	for _, policy := range []string{"volatile-lru", "allkeys-lru"} {
-		withLights(t, 1, func(c *cluster.Cluster) {
+		clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 			c.Client(1).Run("CONFIG SET maxmemory-policy " + policy)
 			for host := 1; host <= 3; host++ {
 				primary, conn := c.Client(1), c.Client(host)

@@ -14,6 +14,7 @@ import (
 
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
@@ -110,7 +111,7 @@ func TestFieldsAsRedis(t *testing.T) {
 	redis := respconn.Dial(t, redistest.Redis74.Start(t, "--appendonly", "yes").Addr())
 	redis.Run("SET k v")
 	infoFields, clientFields := sectionsOfFields(redis), assignedName.FindAllString(redis.Do("CLIENT", "INFO"), -1)
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET k v")
 		for _, host := range c.Running() {
 			client := c.Client(host)

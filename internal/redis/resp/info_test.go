@@ -19,6 +19,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -176,7 +177,7 @@ func fillTwoDatabases(c *cluster.Cluster) {
 }
 
 func TestInfoOfALightHostDescribesTheCluster(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		fillTwoDatabases(c)
 		time.Sleep(time.Minute)
 		c.Client(1).Run("SAVE")
@@ -197,14 +198,14 @@ func TestInfoOfALightHostDescribesTheCluster(t *testing.T) {
 		expectMatch(light, "db5:keys=1,", "INFO keyspace")
 		light.Run("SET e 5")
 		time.Sleep(5 * time.Second)
-		if info, took := timed(light, "INFO"); took > 0 || !strings.Contains(info, "db5:keys=2,") {
+		if info, took := clustertest.Timed(light, "INFO"); took > 0 || !strings.Contains(info, "db5:keys=2,") {
 			t.Errorf("INFO took %v, want an immediate reply with db5:keys=2:\n%s", took, info)
 		}
 	})
 }
 
 func TestLightHostNeverListsTooFewDatabases(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		fillTwoDatabases(c)
 		c.Stop(3)
 		c.Start(3)
@@ -223,7 +224,7 @@ func TestLightHostNeverListsTooFewDatabases(t *testing.T) {
 		expectMatch(light, `(?s)loading:1\r.*db0:.*db3:.*db15:`, "INFO")
 		expectMatch(light, "^-LOADING", "INFO keyspace")
 		c.Heal()
-		awaitLeases(c)
+		clustertest.AwaitLeases(c)
 		expectMatch(light, keysOfCluster, "INFO keyspace")
 
 		// INFO keyspace waits for a failover.

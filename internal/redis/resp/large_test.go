@@ -17,6 +17,7 @@ import (
 	"lateral/internal/redis/resp"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
@@ -27,15 +28,6 @@ func smallHosts() cluster.Options {
 	return cluster.Options{
 		ConfigureNode:   func(_ int, c *lateral.Config) { c.MaxMemory = 10 * share },
 		ConfigureServer: func(_ int, c *resp.Config) { limited(c) },
-	}
-}
-
-func expectNoLine(c *cluster.Cluster, text string) {
-	c.T.Helper()
-	for host, n := range c.Nodes {
-		if strings.Contains(n.Log(), text) {
-			c.T.Errorf("h%d has logged %q", host, text)
-		}
 	}
 }
 
@@ -56,16 +48,16 @@ func TestLargeValuesTakeUnusedMemory(t *testing.T) {
 		for _, n := range c.Nodes {
 			n.SetMaxMemory(8 << 20)
 		}
-		expectError(client, "that maxmemory allows", "SET", "other", value)
-		expectError(client, "raise maxmemory", "MGET", "k", "k")
-		expectError(client, "raise maxmemory", "GETDEL", "k")
-		expectError(client, "raise maxmemory", "GETEX", "k", "EX", "1")
+		clustertest.ExpectError(client, "that maxmemory allows", "SET", "other", value)
+		clustertest.ExpectError(client, "raise maxmemory", "MGET", "k", "k")
+		clustertest.ExpectError(client, "raise maxmemory", "GETDEL", "k")
+		clustertest.ExpectError(client, "raise maxmemory", "GETEX", "k", "EX", "1")
 		client.Send("GET", "k")
 		client.Send("GET", "n")
 		if got := client.Receive() + client.Receive(); !strings.HasPrefix(got, value) || !strings.HasSuffix(got, "\x00v1") {
 			t.Errorf("GETs without free memory = %.100q, want both values", got)
 		}
-		expectNoLine(c, "without a host")
+		clustertest.ExpectNoLine(c, "without a host")
 	})
 }
 
@@ -86,7 +78,7 @@ func TestHostStaysCurrentThroughLongWrite(t *testing.T) {
 				if got := client.Do("GETDEL", "k"); got != value {
 					t.Errorf("GETDEL = %.100q, want the stored value", got)
 				}
-				expectNoLine(c, "without a host")
+				clustertest.ExpectNoLine(c, "without a host")
 			})
 		})
 	}
@@ -108,7 +100,7 @@ func TestLargeWriteDropsNoReplicaWithAnEqualDisk(t *testing.T) {
 			client.Expect("OK", "SET", "small", "v")
 			time.Sleep(100 * time.Millisecond)
 		}
-		expectNoLine(c, "without a host")
+		clustertest.ExpectNoLine(c, "without a host")
 	})
 }
 
@@ -160,7 +152,7 @@ func TestLargeKeysAreImportedInParts(t *testing.T) {
 		client := c.Client(replica)
 		client.Run("RPUSH k1 old", "HSET k4 old v", "CONFIG SET notify-keyspace-events KA")
 		c.Delay(replica, c.AwaitPrimary(), 50*time.Millisecond)
-		result, err := (&importRun{host: replica, existing: importer.Merge}).load(c, entries)
+		result, err := (&clustertest.ImportRun{Host: replica, Existing: importer.Merge}).Load(c, entries)
 		if err != nil || result.Keys != len(entries) {
 			t.Fatalf("import = %+v, %v; want %d keys", result, err, len(entries))
 		}
@@ -178,25 +170,25 @@ func TestLargeKeysAreImportedInParts(t *testing.T) {
 				t.Errorf("PEXPIRETIME %s = %s, want %d", e.Key, ends, e.Expires)
 			}
 		}
-		expectNoLine(c, "cannot hold the data")
+		clustertest.ExpectNoLine(c, "cannot hold the data")
 	})
 }
 
 func TestFullCacheLoadsItsOwnBackup(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		entries := generation(strings.Repeat("v", 1000))[:1000]
+		entries := clustertest.Generation(strings.Repeat("v", 1000))[:1000]
 		for i := range entries {
 			entries[i].Expires = time.Now().Add(time.Hour).UnixMilli()
 		}
-		makeCache(c)
-		r := &importRun{existing: importer.Flush}
-		r.mustLoad(c, entries)
+		clustertest.MakeCache(c)
+		r := &clustertest.ImportRun{Existing: importer.Flush}
+		r.MustLoad(c, entries)
 		for _, n := range c.Nodes {
 			m := n.Memory()
 			n.SetMaxMemory(m.Data * 3 / 2 * m.Limit / m.DataLimit)
 			node.OfNode(n.Node).SetMemoryOverhead(m.Data * 6 / 10)
 		}
-		result, err := r.load(c, entries)
+		result, err := r.Load(c, entries)
 		if err != nil || !strings.Contains(fmt.Sprint(result.Notes), "has evicted keys") {
 			t.Errorf("import = %+v, %v; want a note about evicted keys", result, err)
 		}
@@ -212,9 +204,9 @@ func TestImportKnowsTheLimitOfADatabase(t *testing.T) {
 		}
 		client := c.Client(2)
 		client.Run(fmt.Sprint("CONFIG SET maxmemory-policy-db0 allkeys-lru maxmemory-db0 ", keys*keyBytes))
-		r := &importRun{existing: importer.Flush}
+		r := &clustertest.ImportRun{Existing: importer.Flush}
 		for _, count := range []int{keys, keys + 1} { // a backup taken just before an eviction can be one key over the limit
-			result, err := r.load(c, entries[:count])
+			result, err := r.Load(c, entries[:count])
 			if err != nil || strings.Contains(fmt.Sprint(result.Notes), "has evicted keys: 1") != (count > keys) {
 				t.Errorf("import of %d keys = %+v, %v; want an eviction note only above the limit", count, result, err)
 			}
@@ -222,15 +214,15 @@ func TestImportKnowsTheLimitOfADatabase(t *testing.T) {
 		}
 
 		evicted := c.Nodes[1].Status().Regions[0].Stats.Evictions
-		_, err := r.load(c, entries)
+		_, err := r.Load(c, entries)
 		if err == nil || !strings.Contains(err.Error(), "would have 2.0 MiB, and its own limit is 1.0 MiB") {
 			t.Errorf("import of twice the limit = %v, want a database limit error", err)
 		}
 		if now := c.Nodes[1].Status().Regions[0].Stats.Evictions; now != evicted || evicted != 1 {
 			t.Errorf("evictions = %d before the refusal and %d after it, want 1 both times", evicted, now)
 		}
-		r.evict = true
-		r.mustLoad(c, entries)
+		r.Evict = true
+		r.MustLoad(c, entries)
 		client.Expect(fmt.Sprint("#", keys), "DBSIZE")
 	})
 }
@@ -273,7 +265,7 @@ func TestFullSyncOutlastsWritesToLargeKey(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		c.AwaitPrimary()
-		expectNoLine(c, "cannot be sent the rest")
+		clustertest.ExpectNoLine(c, "cannot be sent the rest")
 		c.Stop(1)
 		c.Client(2).Expect("#120", "LLEN", "q")
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -44,11 +45,11 @@ func TestInterruptedRequestWaitsForTheFailover(t *testing.T) {
 		"transaction": {"MULTI", "INCR n", "EXEC"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-				afterStartup()
+			cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+				clustertest.AfterStartup()
 				pipeline(c.Client(2), requests...) // A new script would also wait until the other hosts have it.
 				deposed, successor := watchWaits(c, 1), watchWaits(c, 2)
-				silence(c, 1, func() {
+				clustertest.Silence(c, 1, func() {
 					io.WriteString(deposed, strings.Join(requests, "\r\n")+"\r\n")
 					pipeline(successor, requests...)
 				})
@@ -85,8 +86,8 @@ func TestSlowTierIsReportedAsWaitForStorage(t *testing.T) {
 func TestSlowHostIsReportedAsWaitForPeers(t *testing.T) {
 	for _, request := range []string{"PUBLISH news hello", "CLIENT LIST", "SCRIPT LOAD return"} {
 		t.Run(request, func(t *testing.T) {
-			cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-				afterStartup()
+			cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+				clustertest.AfterStartup()
 				c.Client(1).Run("SUBSCRIBE news")
 				conn := watchWaits(c, 2)
 				c.Delay(1, 2, 40*time.Millisecond)

@@ -15,6 +15,7 @@ import (
 	"lateral"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 )
 
@@ -54,7 +55,7 @@ func TestLightHostsLinkOnlyWithTheOthers(t *testing.T) {
 // Light hosts, which only cache keys, normally do not connect to each other, but they do if one has invited the
 // other. The extra link must not be reported as a fault, or duplicate entries in CLIENT LIST.
 func TestLightHostThatAnotherHasInvited(t *testing.T) {
-	withLights(t, 2, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
 		time.Sleep(10 * time.Second)
 		c.Client(3).Run("CLIENT SETNAME once")
 		n := c.Nodes[4]
@@ -76,7 +77,7 @@ func TestLightHostThatAnotherHasInvited(t *testing.T) {
 // Light (cache-only) hosts connect to each other if they have a region with Mode=invalidate, because the primary does
 // not relay that region's changes.
 func TestLightHostsWithOtherRegionsLinkWithAll(t *testing.T) {
-	withLights(t, 2, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
 		time.Sleep(5 * time.Second)
 		expectMesh(c, 3, 3)
 	}, func(o *cluster.Options) {
@@ -102,16 +103,16 @@ func TestLightHostForgetsARemovedHost(t *testing.T) {
 // PUBLISH, SCRIPT LOAD, ACL and CLIENT commands on one light (cache-only) host take effect on another. The links to
 // the receiving host are slow, to expose a command that replies too early.
 func TestLightHostsReachEachOther(t *testing.T) {
-	withLights(t, 2, func(c *cluster.Cluster) {
-		light, far, victim, subscriber := c.Client(3), c.Client(4), c.Client(4), subscriberAt(c, 4)
+	clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
+		light, far, victim, subscriber := c.Client(3), c.Client(4), c.Client(4), clustertest.SubscriberAt(c, 4)
 		victim.Run("CLIENT SETNAME victim")
 		c.Delay(1, 4, slowHop)
 		c.Delay(2, 4, slowHop)
-		dialogue(light, "PUBLISH c 1 -> #1", "PUBSUB NUMSUB c d -> [c #1 d #0]", "PUBSUB CHANNELS -> [c]")
-		expectLast(light, "[#1]", "MULTI", "PUBLISH c 2", "EXEC")
+		clustertest.Dialogue(light, "PUBLISH c 1 -> #1", "PUBSUB NUMSUB c d -> [c #1 d #0]", "PUBSUB CHANNELS -> [c]")
+		clustertest.ExpectLast(light, "[#1]", "MULTI", "PUBLISH c 2", "EXEC")
 		light.Try("MULTI", "CLIENT GETNAME", "PUBLISH c 3", "EXEC")
 		for n := range 3 {
-			expectMessage(subscriber, n+1)
+			clustertest.ExpectMessage(subscriber, n+1)
 		}
 
 		far.Expect("[#1]", "SCRIPT", "EXISTS", light.Do("SCRIPT", "LOAD", "return 1"))
@@ -127,10 +128,10 @@ func TestLightHostsReachEachOther(t *testing.T) {
 }
 
 func TestSilentLightHostFailsTheRequestOfAnother(t *testing.T) {
-	withLights(t, 2, func(c *cluster.Cluster) {
-		subscriber := subscriberAt(c, 1)
+	clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
+		subscriber := clustertest.SubscriberAt(c, 1)
 		c.Client(4).Run("PUBLISH c first")
-		expectMessage(subscriber, "first")
+		clustertest.ExpectMessage(subscriber, "first")
 		c.Delay(4, 1, slowHop) // the primary must get the request before it sees the link close
 		c.PowerFail(4)
 		if reply := c.Client(3).Do("CLIENT", "LIST"); !strings.Contains(reply, "the link with h4 has closed") {
@@ -138,7 +139,7 @@ func TestSilentLightHostFailsTheRequestOfAnother(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		c.Client(3).Expect("#1", "PUBLISH", "c", "nothing was missed")
-		expectMessage(subscriber, "nothing was missed")
+		clustertest.ExpectMessage(subscriber, "nothing was missed")
 	})
 }
 
@@ -165,7 +166,7 @@ func TestMessagesOfALightHostStayInOrder(t *testing.T) {
 					var clients sync.WaitGroup
 					var stop atomic.Bool
 					for _, host := range []int{2, 4, 5} {
-						subscriber := subscriberAt(c, host)
+						subscriber := clustertest.SubscriberAt(c, host)
 						clients.Go(func() { followNumbers(c, host, subscriber) })
 					}
 					publisher := c.Client(4)

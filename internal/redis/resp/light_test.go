@@ -11,70 +11,15 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
-const (
-	roundTrip = 2 * cluster.Hop
-	// lightLease is the longest time that a write waits for an unresponsive host that has cached its key. It covers that
-	// host's read lease, one renewal in flight, and the primary's next periodic check.
-	lightLease = 750 * time.Millisecond
-)
-
-// withLights runs a test on a primary, a replica and the given number of light hosts, which are numbered from 3. A
-// light host has no full copy of the data, and caches the keys that its clients read.
-func withLights(t *testing.T, lights int, test func(c *cluster.Cluster), edit ...func(o *cluster.Options)) {
-	o := cluster.Options{Hosts: 2 + lights, Light: 3}
-	for _, e := range edit {
-		e(&o)
-	}
-	cluster.Run(t, o, func(c *cluster.Cluster) {
-		awaitLeases(c)
-		test(c)
-	})
-}
-
-func lightOf(c *cluster.Cluster, host int) *cache.LightStatus {
-	return c.Nodes[host].Status().Order.Light
-}
-
-func awaitLeases(c *cluster.Cluster) {
-	c.T.Helper()
-	c.AwaitPrimary()
-	for _, host := range c.Running() {
-		for i := 0; lightOf(c, host) != nil && !lightOf(c, host).Leased; i++ {
-			if i == 500 {
-				c.T.Fatalf("h%d did not get a lease within 10s", host)
-			}
-			time.Sleep(20 * time.Millisecond)
-		}
-	}
-}
-
-// timed returns the last reply to some requests, and the virtual time that they took.
-func timed(conn *respconn.Conn, requests ...string) (string, time.Duration) {
-	began := time.Now()
-	reply := conn.Try(requests...)
-	return reply, time.Since(began)
-}
-
-// expectLocal sends a read twice. The first may take one round trip, and the second must be served from the local
-// cache.
-func expectLocal(c *cluster.Cluster, conn *respconn.Conn, want string, requests ...string) {
-	c.T.Helper()
-	first, fetch := timed(conn, requests...)
-	second, took := timed(conn, requests...)
-	if first != want || second != want || fetch > roundTrip || took > 0 {
-		c.T.Errorf("%.80q: %.80q in %v, and then %.80q in %v; want %.80q", requests, first, fetch, second, took, want)
-	}
-}
-
 func TestLightHostKeepsWhatItReads(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		one, light := c.Client(1), c.Client(3)
 		long := strings.Repeat("x", 1<<20)
 		one.Run("SET s v", "SET t w EX 100", "HSET h a 1 b 2", "SADD set m", "ZADD z 1 a 2 b", "RPUSH l a b", "XADD x 1 f v", "SET m1 1", "SET long "+long)
@@ -82,13 +27,13 @@ func TestLightHostKeepsWhatItReads(t *testing.T) {
 			"GET s": "v", "GET absent": "nil", "TTL t": "#100", "HGET h a": "1", "SISMEMBER set m": "#1", "ZRANGE z 0 -1": "[a b]",
 			"LRANGE l 0 -1": "[a b]", "XLEN x": "#1", "MGET m1 m2": "[1 nil]", "MULTI|GET m3|EXISTS m4|EXEC": "[nil #0]",
 		} {
-			expectLocal(c, light, want, strings.Split(request, "|")...)
+			clustertest.ExpectLocal(c, light, want, strings.Split(request, "|")...)
 		}
 		light.Expect(long, "GET", "long") // too large to transfer in one round trip
-		if reply, took := timed(light, "GET long"); reply != long || took > 0 {
+		if reply, took := clustertest.Timed(light, "GET long"); reply != long || took > 0 {
 			t.Errorf("second GET of a long value = %d bytes in %v, want the value without delay", len(reply), took)
 		}
-		if reply, took := timed(light, "HGETALL h"); reply != "[a 1 b 2]" || took > 0 {
+		if reply, took := clustertest.Timed(light, "HGETALL h"); reply != "[a 1 b 2]" || took > 0 {
 			t.Errorf("HGETALL of a cached key = %s in %v, want [a 1 b 2] without delay", reply, took)
 		}
 		// Keys of database 1 are not cached until a write has created that database.
@@ -96,25 +41,25 @@ func TestLightHostKeepsWhatItReads(t *testing.T) {
 		light.Expect("nil", "GET", "s")
 		one.Run("SELECT 1", "SET other v")
 		time.Sleep(time.Second)
-		expectLocal(c, light, "nil", "GET s")
-		if st := lightOf(c, 3); st.LocalReads != 13 || st.RelayedReads != 13 {
+		clustertest.ExpectLocal(c, light, "nil", "GET s")
+		if st := clustertest.LightOf(c, 3); st.LocalReads != 13 || st.RelayedReads != 13 {
 			t.Errorf("light status = %+v, want 13 local and 13 relayed reads", st)
 		}
 	})
 }
 
 func TestLightHostFetchesNoLargeCollectionForOneMember(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		one, light := c.Client(1), c.Client(3)
 		for i := range 100 {
 			one.Expect("#1", "HSET", "h", fmt.Sprint(i), strings.Repeat("x", 1000))
 		}
-		dialogue(light, "HSTRLEN h 1 -> #1000", "HLEN h -> #100")
-		if keys := lightOf(c, 3).Keys; keys != 0 {
+		clustertest.Dialogue(light, "HSTRLEN h 1 -> #1000", "HLEN h -> #100")
+		if keys := clustertest.LightOf(c, 3).Keys; keys != 0 {
 			t.Errorf("the light host caches %d keys, want 0", keys)
 		}
 		light.Do("HGETALL", "h")
-		if reply, took := timed(light, "HLEN h"); reply != "#100" || took > 0 {
+		if reply, took := clustertest.Timed(light, "HLEN h"); reply != "#100" || took > 0 {
 			t.Errorf("HLEN after HGETALL = %s in %v, want #100 without delay", reply, took)
 		}
 	})
@@ -125,7 +70,7 @@ func TestLightHostFetchesNoLargeCollectionForOneMember(t *testing.T) {
 func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
 		cluster.Run(t, cluster.Options{Hosts: hosts + 2, Light: hosts + 1}, func(c *cluster.Cluster) {
-			awaitLeases(c)
+			clustertest.AwaitLeases(c)
 			reader := c.Client(hosts + 2)
 			c.Delay(1, hosts+2, slowHop)
 			for writer := 1; writer <= hosts+2; writer++ {
@@ -137,7 +82,7 @@ func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
 					conn.Run("SET k old", "SELECT 1", "DEL k", "SELECT 0")
 					time.Sleep(4*slowHop + 2*time.Second) // space the writes out, or the primary would revoke the slow host's read lease
 					reader.Expect("old", "GET", "k")
-					if _, took := timed(reader, "GET k"); took > 0 {
+					if _, took := clustertest.Timed(reader, "GET k"); took > 0 {
 						t.Fatalf("the light host had not cached the key before %s on h%d", requests, writer)
 					}
 					conn.Try(strings.Split(requests, "|")...)
@@ -151,13 +96,13 @@ func TestEveryWriteReachesALightHostBeforeItsReply(t *testing.T) {
 }
 
 func TestNoHostShowsAWriteThatALightHostLacks(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		one, light := c.Client(1), c.Client(3)
 		c.Delay(1, 3, slowHop)
 		for host := 1; host <= 2; host++ {
 			before := light.Do("GET", "k")
 			one.Send("EVAL", "return redis.call('INCR', 'k')", "0")
-			settle()
+			clustertest.Settle()
 			seen := c.Client(host).Do("GET", "k")
 			if got := light.Do("GET", "k"); got != seen || got == before {
 				t.Errorf("GET on h%d = %s, then on the light host = %s; want the new value on both", host, seen, got)
@@ -169,23 +114,23 @@ func TestNoHostShowsAWriteThatALightHostLacks(t *testing.T) {
 
 func TestWriteWaitsOnlyForTheHoldersOfItsKey(t *testing.T) {
 	for writer := 1; writer <= 3; writer++ {
-		withLights(t, 2, func(c *cluster.Cluster) {
+		clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
 			silent, waiting, other := c.Client(4), c.Client(writer), c.Client(writer)
 			other.Run("SET k old")
-			settle()
-			expectLocal(c, silent, "old", "GET k")
+			clustertest.Settle()
+			clustertest.ExpectLocal(c, silent, "old", "GET k")
 			c.Block(1, 4)
 			began := time.Now()
 			waiting.Send("SET", "k", "new")
-			settle()
-			if reply, took := timed(other, "SET other v"); reply != "OK" || took > 2*roundTrip {
+			clustertest.Settle()
+			if reply, took := clustertest.Timed(other, "SET other v"); reply != "OK" || took > 2*clustertest.RoundTrip {
 				t.Errorf("h%d: SET of an uncached key = %s in %v, want OK within two round trips", writer, reply, took)
 			}
-			if reply := waiting.Receive(); reply != "OK" || time.Since(began) > lightLease {
+			if reply := waiting.Receive(); reply != "OK" || time.Since(began) > clustertest.LightLease {
 				t.Errorf("h%d: SET of the cached key = %s after %v, want OK within the lease", writer, reply, time.Since(began))
 			}
 			silent.Send("GET", "k")
-			settle()
+			clustertest.Settle()
 			c.Heal()
 			if got := silent.Receive(); got != "new" {
 				t.Errorf("GET on the partitioned light host = %s, want new", got)
@@ -195,13 +140,13 @@ func TestWriteWaitsOnlyForTheHoldersOfItsKey(t *testing.T) {
 }
 
 func TestLightHostWritesItsOwnKeyWithoutARecall(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		light := c.Client(3)
-		expectLocal(c, light, "nil", "GET session")
-		if _, took := timed(light, "SET session v"); took > 2*roundTrip {
+		clustertest.ExpectLocal(c, light, "nil", "GET session")
+		if _, took := clustertest.Timed(light, "SET session v"); took > 2*clustertest.RoundTrip {
 			t.Errorf("SET took %v, want at most two round trips", took)
 		}
-		expectLocal(c, light, "v", "GET session")
+		clustertest.ExpectLocal(c, light, "v", "GET session")
 	})
 }
 
@@ -213,16 +158,16 @@ func TestNextPrimaryWaitsForTheLeasesOfLightHosts(t *testing.T) {
 		"stop":     func(c *cluster.Cluster) { c.Stop(1) },
 		"failover": func(c *cluster.Cluster) { c.Client(2).Run("FAILOVER") },
 	} {
-		withLights(t, 1, func(c *cluster.Cluster) {
+		clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 			two, light := c.Client(2), c.Client(3)
 			two.Run("SET k old")
-			settle()
-			expectLocal(c, light, "old", "GET k")
+			clustertest.Settle()
+			clustertest.ExpectLocal(c, light, "old", "GET k")
 			c.Isolate(3)
 			change(c)
 			two.Run("SET k new")
 			light.Send("GET", "k")
-			settle()
+			clustertest.Settle()
 			c.Heal()
 			if got := light.Receive(); got != "new" {
 				t.Errorf("GET on the light host after %s = %s, want new", name, got)
@@ -232,45 +177,45 @@ func TestNextPrimaryWaitsForTheLeasesOfLightHosts(t *testing.T) {
 }
 
 func TestLightHostsDelayNoFailover(t *testing.T) {
-	withLights(t, 3, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 3, func(c *cluster.Cluster) {
 		light := c.Client(3)
-		expectLocal(c, light, "nil", "GET n")
+		clustertest.ExpectLocal(c, light, "nil", "GET n")
 		c.Kill(1)
-		if reply, took := timed(light, "INCR n"); reply != "#1" || took > 500*time.Millisecond {
+		if reply, took := clustertest.Timed(light, "INCR n"); reply != "#1" || took > 500*time.Millisecond {
 			t.Errorf("INCR during failover = %s in %v, want #1 within 500ms", reply, took)
 		}
-		awaitLeases(c)
-		expectLocal(c, light, "1", "GET n")
+		clustertest.AwaitLeases(c)
+		clustertest.ExpectLocal(c, light, "1", "GET n")
 	})
 }
 
 func TestLightHostsRunEachWriteOnce(t *testing.T) {
-	withLights(t, 2, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
 		r := newRace(c, 3, 4)
 		for _, fault := range []func(){func() { c.Kill(1) }, func() { c.Boot(1) }, func() { c.Restart(2) }} {
 			r.awaitProgress()
 			fault()
 		}
 		r.awaitProgress()
-		r.end(lightLease)
+		r.end(clustertest.LightLease)
 	})
 }
 
 func TestHeldKeysExpire(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		light := c.Client(3)
 		c.Client(1).Run("SET k v PX 1000", "HSET h a 1 b 2", "HPEXPIRE h 1000 FIELDS 1 a")
-		expectLocal(c, light, "v", "GET k")
-		expectLocal(c, light, "#2", "HLEN h")
+		clustertest.ExpectLocal(c, light, "v", "GET k")
+		clustertest.ExpectLocal(c, light, "#2", "HLEN h")
 		time.Sleep(1001 * time.Millisecond)
-		expectLocal(c, light, "nil", "GET k")
+		clustertest.ExpectLocal(c, light, "nil", "GET k")
 		light.Expect("#1", "HLEN", "h")
 	})
 }
 
 func TestLightHostStaysWithinItsMemory(t *testing.T) {
 	const keys, limit = 3000, 16 << 20
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		one, light := c.Client(1), c.Client(3)
 		one.Run("CONFIG SET maxmemory-policy noeviction")
 		value := func(i int) string { return fmt.Sprintf("%010000d", i) }
@@ -280,7 +225,7 @@ func TestLightHostStaysWithinItsMemory(t *testing.T) {
 		for i := range 2 * keys {
 			light.Expect(value(i%keys), "GET", fmt.Sprint(i%keys))
 		}
-		settle()
+		clustertest.Settle()
 		st, granted := c.Nodes[3].Status(), c.Nodes[1].Status().Order.GrantedKeys
 		if held := st.Order.Light.Keys; held < keys/10 || held > keys*2/3 || held != granted || st.Memory.Used() > limit {
 			t.Errorf("light host caches %d keys in %d bytes, primary tracks %d; want a matching subset within the limit", held, st.Memory.Used(), granted)
@@ -288,7 +233,7 @@ func TestLightHostStaysWithinItsMemory(t *testing.T) {
 		if problems := health.ReportOf(&st, nil); len(problems.Problems)+len(problems.Warnings) > 0 {
 			t.Errorf("health of a full light host = %+v, want no problems or warnings", problems)
 		}
-		dialogue(light, "SET more v -> OK", "DBSIZE -> #3001")
+		clustertest.Dialogue(light, "SET more v -> OK", "DBSIZE -> #3001")
 	}, func(o *cluster.Options) {
 		o.ConfigureNode = func(host int, config *lateral.Config) {
 			if host == 3 {
@@ -299,16 +244,16 @@ func TestLightHostStaysWithinItsMemory(t *testing.T) {
 }
 
 func TestLightHostServesOtherCommands(t *testing.T) {
-	withLights(t, 2, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
 		light, other, subscriber := c.Client(3), c.Client(4), c.Client(3)
-		dialogue(light, "PING -> PONG", "SET a 1 -> OK", "KEYS * -> [a]", "DBSIZE -> #1", "WAIT 5 10 -> #1", "RANDOMKEY -> a", "WATCH a -> OK")
+		clustertest.Dialogue(light, "PING -> PONG", "SET a 1 -> OK", "KEYS * -> [a]", "DBSIZE -> #1", "WAIT 5 10 -> #1", "RANDOMKEY -> a", "WATCH a -> OK")
 		other.Run("INCR a")
-		expectLast(light, "nil", "MULTI", "INCR a", "EXEC")
+		clustertest.ExpectLast(light, "nil", "MULTI", "INCR a", "EXEC")
 		light.Send("BLPOP", "q", "0")
-		settle()
+		clustertest.Settle()
 		other.Run("RPUSH q job", "CONFIG SET notify-keyspace-events Ex")
 		subscriber.Run("SUBSCRIBE news", "SUBSCRIBE __keyevent@0__:expired")
-		dialogue(other, "PUBLISH news hello -> #1", "SET brief v PX 10 -> OK")
+		clustertest.Dialogue(other, "PUBLISH news hello -> #1", "SET brief v PX 10 -> OK")
 		got := []string{light.Receive(), subscriber.Receive(), subscriber.Receive()}
 		if want := "[[q job] [message news hello] [message __keyevent@0__:expired brief]]"; fmt.Sprint(got) != want {
 			t.Errorf("received %s, want %s", got, want)
@@ -327,10 +272,10 @@ func TestLightHostServesOtherCommands(t *testing.T) {
 }
 
 func TestLightHostsMayAllVanish(t *testing.T) {
-	withLights(t, 4, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 4, func(c *cluster.Cluster) {
 		one := c.Client(1)
 		for host := 3; host <= 6; host++ {
-			expectLocal(c, c.Client(host), "nil", "GET k")
+			clustertest.ExpectLocal(c, c.Client(host), "nil", "GET k")
 		}
 		if st := c.Nodes[1].Status().Order; len(st.Hosts) != 2 || len(st.LightHosts) != 4 {
 			t.Errorf("status = %+v, want 2 hosts and 4 light hosts", st)
@@ -338,7 +283,7 @@ func TestLightHostsMayAllVanish(t *testing.T) {
 		c.Stop(3)
 		c.Kill(4)
 		c.PowerFail(5, 6)
-		if reply, took := timed(one, "SET k v"); reply != "OK" || took > lightLease {
+		if reply, took := clustertest.Timed(one, "SET k v"); reply != "OK" || took > clustertest.LightLease {
 			t.Errorf("SET = %s in %v, want OK within the lease", reply, took)
 		}
 		time.Sleep(15 * time.Second)
@@ -347,7 +292,7 @@ func TestLightHostsMayAllVanish(t *testing.T) {
 				t.Errorf("h%d: status %+v, mesh %+v; want no light hosts and a complete mesh", host, st.Order, mesh)
 			}
 		}
-		if lights := orderOf(c.Nodes[2]).View().Lights; len(lights) > 0 {
+		if lights := clustertest.OrderOf(c.Nodes[2]).View().Lights; len(lights) > 0 {
 			t.Errorf("light hosts in the view = %v, want none", lights)
 		}
 	})
@@ -360,7 +305,7 @@ func TestManyLightHosts(t *testing.T) {
 	cluster.Run(t, cluster.Options{Light: 3}, func(c *cluster.Cluster) {
 		hosts := cluster.UpTo(2 + lights)[2:]
 		c.Boot(hosts...)
-		awaitLeases(c)
+		clustertest.AwaitLeases(c)
 		two, clients := c.Client(2), map[int]*respconn.Conn{}
 		for _, host := range hosts {
 			clients[host] = c.Client(host)
@@ -374,10 +319,10 @@ func TestManyLightHosts(t *testing.T) {
 			func() { c.Kill(1) },
 		} {
 			for _, host := range hosts {
-				expectLocal(c, clients[host], "[nil nil]", fmt.Sprint("MGET shared own", host))
+				clustertest.ExpectLocal(c, clients[host], "[nil nil]", fmt.Sprint("MGET shared own", host))
 			}
 			fault()
-			if reply, took := timed(two, fmt.Sprint("SET shared ", round)); reply != "OK" || took > lightLease {
+			if reply, took := clustertest.Timed(two, fmt.Sprint("SET shared ", round)); reply != "OK" || took > clustertest.LightLease {
 				t.Fatalf("round %d: SET = %s in %v, want OK within the lease", round, reply, took)
 			}
 			for _, host := range hosts {
@@ -392,11 +337,11 @@ func TestManyLightHosts(t *testing.T) {
 func TestLightHostThatDiesWithThePrimaryAddsNoPause(t *testing.T) {
 	const most = 2500 * time.Millisecond
 	cluster.Run(t, cluster.Options{Hosts: 4, Light: 4}, func(c *cluster.Cluster) {
-		awaitLeases(c)
-		expectLocal(c, c.Client(4), "nil", "GET k")
+		clustertest.AwaitLeases(c)
+		clustertest.ExpectLocal(c, c.Client(4), "nil", "GET k")
 		c.Isolate(1)
 		c.Isolate(4)
-		if reply, took := timed(c.Client(2), "SET k v"); reply != "OK" || took > most {
+		if reply, took := clustertest.Timed(c.Client(2), "SET k v"); reply != "OK" || took > most {
 			t.Errorf("SET = %s after %v, want OK within %v", reply, took, most)
 		}
 	})

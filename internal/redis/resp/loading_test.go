@@ -19,6 +19,7 @@ import (
 	"lateral/internal/engine"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
@@ -109,7 +110,7 @@ func TestLoadingRefusesWhatUsesTheRegion(t *testing.T) {
 		whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 			l.unload(c.unloaded)
 			for _, line := range c.lines {
-				takes(t, engine.LoadTimeout, func() { dialogue(h.connect(), line+" -> "+loading) })
+				takes(t, engine.LoadTimeout, func() { clustertest.Dialogue(h.connect(), line+" -> "+loading) })
 			}
 		})
 	}
@@ -120,8 +121,8 @@ func TestLoadingLeavesTheRestAlone(t *testing.T) {
 		l.unload("A")
 		c, subscriber := h.connect(), h.connect()
 		takes(t, 0, func() {
-			dialogue(subscriber, "SUBSCRIBE ch -> [subscribe ch #1]", "PING -> [pong ]")
-			dialogue(c, "ECHO a -> a", "CLIENT SETNAME a -> OK", "PUBLISH ch m -> #1", "MULTI -> OK", "SET k 1 -> QUEUED", "DISCARD -> OK", "EXEC -> -ERR EXEC without",
+			clustertest.Dialogue(subscriber, "SUBSCRIBE ch -> [subscribe ch #1]", "PING -> [pong ]")
+			clustertest.Dialogue(c, "ECHO a -> a", "CLIENT SETNAME a -> OK", "PUBLISH ch m -> #1", "MULTI -> OK", "SET k 1 -> QUEUED", "DISCARD -> OK", "EXEC -> -ERR EXEC without",
 				"SET p:k 1 -> OK", "SELECT 1 -> OK", "PING -> PONG", "INCR n -> #1", "DBSIZE -> #2", "FLUSHDB -> OK")
 		})
 		if got := statOf(c, "loading") + " " + statOf(c, "lateral_loading_reason"); !strings.HasPrefix(got, "1 ") || !strings.HasSuffix(got, ": A") {
@@ -144,7 +145,7 @@ func TestCommandsWaitForTheLoad(t *testing.T) {
 		} {
 			l.unload(name)
 			time.AfterFunc(time.Second, func() { l.load(name) })
-			takes(t, time.Second, func() { dialogue(c, lines...) })
+			takes(t, time.Second, func() { clustertest.Dialogue(c, lines...) })
 		}
 	})
 }
@@ -153,19 +154,19 @@ func TestLoadingAndTransactions(t *testing.T) {
 	whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 		c := h.connect()
 		l.unload("P")
-		dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "SET p:k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil", "WATCH p:k -> "+loading)
+		clustertest.Dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "SET p:k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil", "WATCH p:k -> "+loading)
 		l.load("P")
-		dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> nil", "WATCH p:k -> OK")
+		clustertest.Dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> nil", "WATCH p:k -> OK")
 		l.unload("P")
-		dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil")
+		clustertest.Dialogue(c, "MULTI -> OK", "SET k 1 -> QUEUED", "EXEC -> "+loading, "GET k -> nil")
 
 		// A script that has already written is rolled back when it reaches a loading region.
 		l.load("P")
 		l.unload("B")
-		dialogue(c, "EVAL redis.call('incr','n')redis.call('select',1)return_redis.pcall('get','n') 0 -> "+loading, "GET n -> nil")
+		clustertest.Dialogue(c, "EVAL redis.call('incr','n')redis.call('select',1)return_redis.pcall('get','n') 0 -> "+loading, "GET n -> nil")
 		time.Sleep(time.Minute) // so that the next requests count as a new pipeline
 		time.AfterFunc(time.Second, func() { l.load("B") })
-		dialogue(c, "MULTI -> OK", "INCR n -> QUEUED", "EVAL redis.call('select',1)return_redis.call('incr','m') 0 -> QUEUED", "EXEC -> [#1 #1]")
+		clustertest.Dialogue(c, "MULTI -> OK", "INCR n -> QUEUED", "EVAL redis.call('select',1)return_redis.call('incr','m') 0 -> QUEUED", "EXEC -> [#1 #1]")
 	})
 }
 
@@ -211,7 +212,7 @@ func TestBlockedPopWaitsForTheLoad(t *testing.T) {
 		worker.Send("BLMOVE", "q", "p:q", "LEFT", "LEFT", "0")
 		synctest.Wait()
 		l.unload("P")
-		dialogue(c, "RPUSH q job -> #1", "LLEN q -> #1")
+		clustertest.Dialogue(c, "RPUSH q job -> #1", "LLEN q -> #1")
 		time.AfterFunc(time.Minute, func() { l.load("P") })
 		takes(t, time.Minute, func() {
 			if got := worker.Receive(); got != "job" {
@@ -225,7 +226,7 @@ func TestUnloadedRegionClearsClientCaches(t *testing.T) {
 	whileLoading(t, func(t *testing.T, h *hall, l *loads) {
 		c := h.connect()
 		c.Do("HELLO", "3")
-		dialogue(c, "CLIENT TRACKING on -> OK", "GET k -> nil")
+		clustertest.Dialogue(c, "CLIENT TRACKING on -> OK", "GET k -> nil")
 		l.unload("B") // the client has cached no key of this region
 		time.Sleep(time.Second)
 		c.Expect("a", "ECHO", "a")
@@ -257,7 +258,7 @@ func TestLoadingBlocksNoOtherClient(t *testing.T) {
 		}
 		return nil
 	})
-	dialogue(s.client(0, "0"), "MSET a 1 b 2 -> OK", "GET a -> 1")
+	clustertest.Dialogue(s.client(0, "0"), "MSET a 1 b 2 -> OK", "GET a -> 1")
 	l.load("Rep")
 	for _, c := range waiting {
 		if got := c.Receive() + c.Receive() + c.Receive(); got != "#1#1#2" {

@@ -4,10 +4,14 @@
 
 package resp_test
 
-import "testing"
+import (
+	"testing"
+
+	"lateral/internal/testutil/clustertest"
+)
 
 func TestUnchangedCollectionNeedsNoAcks(t *testing.T) {
 	c := newSite(t, 1).client(0, "3")
 	c.Do("SADD", "s", "a") // stored, though no peer acknowledges it
-	dialogue(c, "SCARD s -> #1", "SREM s missing -> #0")
+	clustertest.Dialogue(c, "SCARD s -> #1", "SREM s missing -> #0")
 }

@@ -12,6 +12,7 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/storage/store"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -25,8 +26,8 @@ func expectNoEventsBuilt(c *cluster.Cluster) {
 		if err != nil {
 			c.T.Fatal(err)
 		}
-		watched := lightOf(c, host) == nil && node.OfStore(db).Keys.Table.Watchers().Want(store.Losses)
-		if watched || orderOf(c.Nodes[host]).Notes.NotesWanted() {
+		watched := clustertest.LightOf(c, host) == nil && node.OfStore(db).Keys.Table.Watchers().Want(store.Losses)
+		if watched || clustertest.OrderOf(c.Nodes[host]).Notes.NotesWanted() {
 			c.T.Errorf("h%d builds events without a subscriber", host)
 		}
 	}
@@ -39,7 +40,7 @@ func subscribeToList(c *cluster.Cluster, host int) *respconn.Conn {
 }
 
 func TestFirstNotificationArrivesOnEveryKindOfHost(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		c.Client(2).Run("CONFIG SET notify-keyspace-events KEA")
 		for _, host := range c.Running() {
 			for _, writer := range c.Running() {
@@ -61,7 +62,7 @@ func TestLightHostThatJoinsLaterIsNotified(t *testing.T) {
 		c.Client(2).Run("CONFIG SET notify-keyspace-events Ex")
 		expectNoEventsBuilt(c)
 		c.Boot(3)
-		awaitLeases(c)
+		clustertest.AwaitLeases(c)
 		expectNoEventsBuilt(c)
 		// The second round follows a failover, and checks that the new primary also sends notifications.
 		for round := range 2 {
@@ -72,7 +73,7 @@ func TestLightHostThatJoinsLaterIsNotified(t *testing.T) {
 			if round == 0 {
 				time.Sleep(time.Second) // The replica removes the key with the primary's next heartbeat.
 				c.Kill(1)
-				awaitLeases(c)
+				clustertest.AwaitLeases(c)
 			}
 		}
 	})
@@ -88,7 +89,7 @@ func TestSubscriberGetsNoEventWithoutItsName(t *testing.T) {
 		primary.Run("CONFIG SET notify-keyspace-events KEA")
 		c.Delay(1, 2, slowHop)
 		primary.Send("RPUSH", "list", "item")
-		settle()
+		clustertest.Settle()
 		subscriber := subscribeToList(c, 2)
 		primary.Receive()
 		primary.Run("LPUSH list item")

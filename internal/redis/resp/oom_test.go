@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/clustertest"
 )
 
 const oom = "-OOM command not allowed when used memory > 'maxmemory'."
@@ -22,10 +23,10 @@ func TestCommandsAtTheMemoryLimit(t *testing.T) {
 		t.Run("database "+db, func(t *testing.T) {
 			c, queued := s.client(0, db), s.client(0, db)
 			s.nodes[0].SetMaxMemory(0)
-			dialogue(c, "RPUSH q a b c d e -> #5", "SADD s m -> #1", "SET k v -> OK")
-			dialogue(queued, "MULTI -> OK", "SET late v -> QUEUED")
+			clustertest.Dialogue(c, "RPUSH q a b c d e -> #5", "SADD s m -> #1", "SET k v -> OK")
+			clustertest.Dialogue(queued, "MULTI -> OK", "SET late v -> QUEUED")
 			s.nodes[0].SetMaxMemory(1)
-			dialogue(c,
+			clustertest.Dialogue(c,
 				"SET n v -> "+oom,
 				"RPUSH q f -> "+oom,
 				"INCR n -> "+oom,
@@ -39,9 +40,9 @@ func TestCommandsAtTheMemoryLimit(t *testing.T) {
 				"EVAL return_redis.call('set','lock',redis.call('lpop','q')) 0 -> OK",
 				"GET lock -> c",
 			)
-			dialogue(c, "MULTI -> OK", "SET n v -> "+oom, "EXEC -> -EXECABORT")
-			dialogue(c, "MULTI -> OK", "LPOP q -> QUEUED", "EXEC -> [d]")
-			dialogue(queued, "EXEC -> -EXECABORT Transaction discarded because of: OOM", "EXISTS late n -> #0")
+			clustertest.Dialogue(c, "MULTI -> OK", "SET n v -> "+oom, "EXEC -> -EXECABORT")
+			clustertest.Dialogue(c, "MULTI -> OK", "LPOP q -> QUEUED", "EXEC -> [d]")
+			clustertest.Dialogue(queued, "EXEC -> -EXECABORT Transaction discarded because of: OOM", "EXISTS late n -> #0")
 		})
 	}
 }
@@ -49,7 +50,7 @@ func TestCommandsAtTheMemoryLimit(t *testing.T) {
 func TestMovesInAFullExactRegion(t *testing.T) {
 	t.Parallel()
 	c := exactSite(t, 1, "0=R,2=Small").client(0, "2")
-	dialogue(c,
+	clustertest.Dialogue(c,
 		"RPUSH q a b c -> #3",
 		"SET k v -> OK",
 		"SET last v -> OK", // as with maxmemory, the command that crosses the limit succeeds
@@ -68,6 +69,6 @@ func TestOutOfMemoryAmongKeysWithoutTTL(t *testing.T) {
 		for i := range maxObjects {
 			c.Expect("OK", "SET", fmt.Sprint("job", i), "v")
 		}
-		dialogue(c, "SET page v EX 60 -> -OOM", "DEL job0 -> #1", "SET page v EX 60 -> OK", "SET other v EX 60 -> OK", "EXISTS page job1 -> #1")
+		clustertest.Dialogue(c, "SET page v EX 60 -> -OOM", "DEL job0 -> #1", "SET page v EX 60 -> OK", "SET other v EX 60 -> OK", "EXISTS page job1 -> #1")
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -81,7 +82,7 @@ var conditionalRequests = [][2]string{
 // forwarded request takes any time.
 func expectAnsweredBy(conn *respconn.Conn, primary bool, want string, requests ...string) {
 	conn.T.Helper()
-	got, took := timed(conn, requests...)
+	got, took := clustertest.Timed(conn, requests...)
 	if !strings.HasPrefix(got, want) || (took > 0) != primary {
 		conn.T.Errorf("%.200q: got %s after %v; want %s, from the primary: %t", requests, got, took, want, primary)
 	}
@@ -110,7 +111,7 @@ func describeKeys(conn *respconn.Conn) (all string) {
 // the primary runs each request in database 1.
 func TestReplicaForwardsOnlyWhatChangesKeys(t *testing.T) {
 	withTwoDatabases(t, 2, func(c *cluster.Cluster) {
-		primary, replica, control := c.Client(1), c.Client(2), inDatabase(c, 1, "1")
+		primary, replica, control := c.Client(1), c.Client(2), clustertest.InDatabase(c, 1, "1")
 		source := strings.Split(pollScript, `"`)[1]
 		withHash := strings.NewReplacer("{poll}", replica.Do("SCRIPT", "LOAD", source))
 		replica.Do("SCRIPT", "LOAD", strings.Split(addScript, `"`)[1])
@@ -121,11 +122,11 @@ func TestReplicaForwardsOnlyWhatChangesKeys(t *testing.T) {
 			for _, conn := range []*respconn.Conn{primary, control} {
 				conn.Try(append([]string{"FLUSHDB"}, attemptedKeys...)...)
 			}
-			settle()
+			clustertest.Settle()
 			for i, request := range pair {
 				request = withHash.Replace(request)
 				want := control.Try(request)
-				settle()
+				clustertest.Settle()
 				expectAnsweredBy(replica, i == 1, want, request)
 				if got, want := describeKeys(primary), describeKeys(control); got != want {
 					t.Errorf("%s leaves\n%s\ninstead of\n%s", request, got, want)
@@ -178,7 +179,7 @@ func TestAttemptEndsAtAnUndeterminedInput(t *testing.T) {
 			"math.randomseed(7) math.random()": false, "tostring(1)": false, "redis.call('smembers', 'set')": false,
 		} {
 			replica.Do("SCRIPT", "LOAD", input+" return 1")
-			settle()
+			clustertest.Settle()
 			expectAnsweredBy(replica, forwarded, "#1", `EVAL "`+input+` return 1" 0`)
 		}
 	})
@@ -203,7 +204,7 @@ func TestAttemptShowsNoUncommittedWrite(t *testing.T) {
 		primary, quick, slow := c.Client(1), c.Client(2), c.Client(3)
 		c.Delay(1, 3, slowHop)
 		primary.Send("SET", "lock", "owner")
-		settle()
+		clustertest.Settle()
 		expectReplicaAnswers(quick, "#0", "DEL other")
 		quick.Expect("nil", "SET", "lock", "second", "NX")
 		slow.Expect("#1", "EXISTS", "lock")
@@ -243,8 +244,8 @@ func TestAbandonedAttemptLeavesNoTrace(t *testing.T) {
 			}
 		}
 
-		expectError(client, "WRONGTYPE", "LPOP", "s")
-		expectError(client, "hget", "EVAL", "return redis.call('hget', 'h', 'f')", "0")
+		clustertest.ExpectError(client, "WRONGTYPE", "LPOP", "s")
+		clustertest.ExpectError(client, "hget", "EVAL", "return redis.call('hget', 'h', 'f')", "0")
 		if errors := infoField(admin, "total_error_replies"); errors != "2" {
 			t.Errorf("total_error_replies = %s, want 2", errors)
 		}
@@ -271,12 +272,12 @@ func TestAttemptObeysWhatStopsWrites(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		replica := c.Client(2)
 		replica.Run("CLIENT PAUSE 500 WRITE")
-		if _, took := timed(replica, "DEL none"); took < 400*time.Millisecond {
+		if _, took := clustertest.Timed(replica, "DEL none"); took < 400*time.Millisecond {
 			t.Errorf("DEL during the pause took %v, want at least 400ms", took)
 		}
 		replica.Run("CONFIG SET min-replicas-to-write 2")
-		expectError(replica, "NOREPLICAS", "DEL", "none")
-		expectError(replica, "NOREPLICAS", "EVAL", "return redis.call('del', 'none')", "0")
+		clustertest.ExpectError(replica, "NOREPLICAS", "DEL", "none")
+		clustertest.ExpectError(replica, "NOREPLICAS", "EVAL", "return redis.call('del', 'none')", "0")
 		replica.Run("CONFIG SET min-replicas-to-write 1")
 		expectReplicaAnswers(replica, "#0", "DEL none")
 	})
@@ -294,8 +295,8 @@ func TestAttemptInFullMemory(t *testing.T) {
 			t.Fatal("memory is not full")
 		}
 		time.Sleep(time.Second)
-		expectError(replica, "OOM", "SET", "lock", "other", "NX")
-		expectError(replica, "OOM", "EVAL", "return redis.call('setnx', 'lock', 'other')", "0")
+		clustertest.ExpectError(replica, "OOM", "SET", "lock", "other", "NX")
+		clustertest.ExpectError(replica, "OOM", "EVAL", "return redis.call('setnx', 'lock', 'other')", "0")
 		expectReplicaAnswers(replica, "nil", "LPOP none")
 	})
 }
@@ -311,7 +312,7 @@ func TestAttemptsBackOffAndResume(t *testing.T) {
 		expectReplicaAnswers(replica, "#0", "DEL none")
 		forwarded := 0
 		for range 40 {
-			if _, took := timed(replica, addScript+"0"); took > 0 {
+			if _, took := clustertest.Timed(replica, addScript+"0"); took > 0 {
 				forwarded++
 			}
 		}
@@ -322,7 +323,7 @@ func TestAttemptsBackOffAndResume(t *testing.T) {
 }
 
 func TestLightHostMakesNoAttempt(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET k v")
 		expectForwarded(c.Client(3), "#1", "DEL k")
 		expectReplicaAnswers(c.Client(2), "#0", "DEL k")

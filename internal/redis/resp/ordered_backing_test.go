@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 )
@@ -32,7 +33,7 @@ func TestBackingTierHasAllKeys(t *testing.T) {
 	replica.Expect("#-1", "TTL", "timed")
 	replica.Expect("[]", "KEYS", "s*")
 	replica.Expect("[0 [long timed]]", "SCAN", "0", "COUNT", "1000", "TYPE", "string")
-	expectLast(replica, "[#1 OK [l1 lx]]", "MULTI", "DEL l0", "SET lx 1", "KEYS l[01x]", "EXEC")
+	clustertest.ExpectLast(replica, "[#1 OK [l1 lx]]", "MULTI", "DEL l0", "SET lx 1", "KEYS l[01x]", "EXEC")
 	if v, err := s.nodes[0].Verify(t.Context(), "O", false); err != nil || v.Verdict != cache.Unknown {
 		t.Errorf("Verify with a backing tier = %+v, %v; want unknown", v, err)
 	}

@@ -15,29 +15,24 @@ import (
 	"lateral"
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/testutil/resptest"
 )
 
 // withPrefixes makes the keys loc:* local, and rep:* replicated.
-func withPrefixes(o *cluster.Options) { o.Map = cluster.Same(orderedMap + ",loc:*=Loc,rep:*=Rep") }
-
-// expectLast sends the requests as a pipeline, and checks that the last reply equals want.
-func expectLast(conn *respconn.Conn, want string, requests ...string) {
-	conn.T.Helper()
-	if got := conn.Try(requests...); got != want {
-		conn.T.Errorf("%.200q: got %.200s, want %s", requests, got, want)
-	}
+func withPrefixes(o *cluster.Options) {
+	o.Map = cluster.Same(clustertest.OrderedMap + ",loc:*=Loc,rep:*=Rep")
 }
 
 func TestBoundCommandsOfTheConnection(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		two := c.Client(2)
-		expectLast(two, "[nil #1 OK #2 me]", "MULTI", "CLIENT GETNAME", "INCR n", "CLIENT SETNAME me", "INCR n", "CLIENT GETNAME", "EXEC")
-		expectLast(two, "me", "WATCH n", "INCR n", "MULTI", "CLIENT SETNAME other", "INCR n", "EXEC", "CLIENT GETNAME")
+		clustertest.ExpectLast(two, "[nil #1 OK #2 me]", "MULTI", "CLIENT GETNAME", "INCR n", "CLIENT SETNAME me", "INCR n", "CLIENT GETNAME", "EXEC")
+		clustertest.ExpectLast(two, "me", "WATCH n", "INCR n", "MULTI", "CLIENT SETNAME other", "INCR n", "EXEC", "CLIENT GETNAME")
 		sum := c.Client(1).Do("SCRIPT", "LOAD", "return 7")
-		expectLast(two, "["+sum+" #7]", "MULTI", `SCRIPT LOAD "return 7"`, "EVALSHA "+sum+" 0", "EXEC")
+		clustertest.ExpectLast(two, "["+sum+" #7]", "MULTI", `SCRIPT LOAD "return 7"`, "EVALSHA "+sum+" 0", "EXEC")
 
 		var hashes [2]string
 		for i := range hashes {
@@ -47,33 +42,33 @@ func TestBoundCommandsOfTheConnection(t *testing.T) {
 		if hashes[0] != hashes[1] || hashes[0] == "" {
 			t.Errorf("HGETALL after HELLO 3 on primary and replica = %q, want equal replies", hashes)
 		}
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 	})
 }
 
 func TestBoundCommandsSpanRegions(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		one, two := c.Client(1), c.Client(2)
 		one.Run("SET loc:a theirs")
-		dialogue(two, "MSET a 1 loc:a 2 rep:a 3 -> OK", "MGET a loc:a rep:a -> [1 2 3]", "EXPIRE loc:a 100 -> #1", "RENAME loc:a b -> OK",
+		clustertest.Dialogue(two, "MSET a 1 loc:a 2 rep:a 3 -> OK", "MGET a loc:a rep:a -> [1 2 3]", "EXPIRE loc:a 100 -> #1", "RENAME loc:a b -> OK",
 			"TTL b -> #100", "RPUSH l x y -> #2", "LMOVE l loc:l LEFT LEFT -> x", "MOVE l 2 -> #1", "MSET loc:1 loc:2 loc:2 end -> OK")
 		two.Expect("end", "EVAL", "redis.call('INCR', 'a') return redis.call('GET', redis.call('GET', 'loc:1'))", "0")
-		dialogue(one, "MGET a b loc:a rep:a -> [2 2 theirs 3]", "EXISTS l loc:l -> #0")
-		expectLast(two, "nil", "WATCH loc:1", "DEL loc:1", "MULTI", "INCR a", "EXEC")
+		clustertest.Dialogue(one, "MGET a b loc:a rep:a -> [2 2 theirs 3]", "EXISTS l loc:l -> #0")
+		clustertest.ExpectLast(two, "nil", "WATCH loc:1", "DEL loc:1", "MULTI", "INCR a", "EXEC")
 
 		two.Send("BLMOVE", "jobs", "loc:jobs", "LEFT", "LEFT", "0")
 		time.Sleep(time.Second)
 		one.Run("RPUSH jobs j")
-		expectReplies(two, "j")
-		dialogue(two, "BLPOP jobs loc:jobs 1 -> [loc:jobs j]", "BLPOP jobs loc:jobs 1 -> nil", "FLUSHALL -> OK", "DBSIZE -> #0")
-		settle()
-		dialogue(one, "KEYS * -> [loc:a]")
-		expectPrimary(c, 1)
+		clustertest.ExpectReplies(two, "j")
+		clustertest.Dialogue(two, "BLPOP jobs loc:jobs 1 -> [loc:jobs j]", "BLPOP jobs loc:jobs 1 -> nil", "FLUSHALL -> OK", "DBSIZE -> #0")
+		clustertest.Settle()
+		clustertest.Dialogue(one, "KEYS * -> [loc:a]")
+		clustertest.ExpectPrimary(c, 1)
 	}, withPrefixes)
 }
 
 func TestBoundRequestIsWholeOrNothing(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		two := c.Client(2)
 		for _, script := range []string{
 			"redis.call('SET', 'loc:' .. string.rep('k', 70000), 1)",
@@ -90,7 +85,7 @@ func TestBoundRequestIsWholeOrNothing(t *testing.T) {
 }
 
 func TestBoundTransactionsAreIsolated(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		var racing sync.WaitGroup
 		for range 3 {
 			mixed, local := c.Client(2), c.Client(2)
@@ -114,7 +109,7 @@ func TestBoundTransactionsAreIsolated(t *testing.T) {
 // Each command scenario runs on host-local keys, inside a transaction that also writes a cluster-wide key. The
 // replica has to forward such a transaction, and must give the same replies as the primary.
 func TestBoundScenarios(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		c.Delay(1, 2, 0)
 		c.Delay(2, 1, 0)
 		run := func(conn *respconn.Conn, args []string) string {
@@ -141,9 +136,9 @@ func TestBoundScenarios(t *testing.T) {
 				}
 			}
 		}
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 	}, func(o *cluster.Options) {
-		o.File = cluster.Same(orderedFile + "jcs.region.Loc2.cacheattributes.Mode=local\n")
+		o.File = cluster.Same(clustertest.OrderedFile + "jcs.region.Loc2.cacheattributes.Mode=local\n")
 		o.Map = cluster.Same("0=Loc,1=Loc2,7=Loc2,9=A")
 	})
 }
@@ -151,26 +146,26 @@ func TestBoundScenarios(t *testing.T) {
 func TestBoundScriptIsInvalidatedByItsOwnWrite(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		two := c.Client(2)
-		expectLast(two, "#1", "HELLO 3", "CLIENT TRACKING on", `EVAL "redis.call('GET', 'n') return redis.call('INCR', 'n')" 0`)
-		expectReplies(two, ">invalidate [n]<")
-		expectPrimary(c, 1)
+		clustertest.ExpectLast(two, "#1", "HELLO 3", "CLIENT TRACKING on", `EVAL "redis.call('GET', 'n') return redis.call('INCR', 'n')" 0`)
+		clustertest.ExpectReplies(two, ">invalidate [n]<")
+		clustertest.ExpectPrimary(c, 1)
 	})
 }
 
 func TestSlowTransactionStartsAgainOnThePrimary(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		two := c.Client(2)
 		two.Run("SET k v", "SET loc:k mine", "MULTI", "GET loc:k")
 		two.Do("EVAL_RO", withNap+"nap(300) return redis.call('GET', 'k')", "0")
 		two.Expect("[mine v]", "EXEC")
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 	}, withPrefixes)
 }
 
 func TestRegionThatThePrimaryHasInAnotherMode(t *testing.T) {
 	for _, mode := range []string{"replicate", "unknown", "local"} {
 		t.Run(mode, func(t *testing.T) {
-			inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+			clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 				two := c.Client(2)
 				reply := two.Try("SELECT 1", "INCR n")
 				if want, refused := map[string]string{"local": "Mode=local on the primary", "replicate": "LOADING"}[mode]; refused {
@@ -179,18 +174,18 @@ func TestRegionThatThePrimaryHasInAnotherMode(t *testing.T) {
 					}
 					return
 				}
-				dialogue(two, "INCR n -> #2", "GET n -> 2")
-				expectLast(two, "[#3]", "WATCH n", "MULTI", "INCR n", "EXEC")
+				clustertest.Dialogue(two, "INCR n -> #2", "GET n -> 2")
+				clustertest.ExpectLast(two, "[#3]", "WATCH n", "MULTI", "INCR n", "EXEC")
 				if err := textRegion(c, 2, "C").Put(c.T.Context(), "n", "4"); err != nil {
 					t.Error(err)
 				}
 				two.Expect("4", "GET", "n")
-				expectPrimary(c, 1)
+				clustertest.ExpectPrimary(c, 1)
 			}, func(o *cluster.Options) {
 				const key = "jcs.region.C.cacheattributes.Mode="
-				files := map[int]string{1: orderedFile + key + mode, 2: orderedFile + key + "ordered"}
+				files := map[int]string{1: clustertest.OrderedFile + key + mode, 2: clustertest.OrderedFile + key + "ordered"}
 				if mode == "unknown" {
-					files[1] = orderedFile
+					files[1] = clustertest.OrderedFile
 				}
 				o.File = func(host int) string { return files[host] }
 				o.Map = func(host int) string { return map[int]string{1: "0=A", 2: "0=A,1=C"}[host] }
@@ -208,7 +203,7 @@ func textRegion(c *cluster.Cluster, host int, name string) *lateral.Region[strin
 }
 
 func TestRequestLargerThanAFrame(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		two, padding := c.Client(2), strings.Repeat("x", 9<<20)
 		two.Run("MULTI")
 		for range lab.Count(2, 8) {
@@ -216,13 +211,13 @@ func TestRequestLargerThanAFrame(t *testing.T) {
 		}
 		two.Run("EXEC")
 		c.Client(1).Expect(fmt.Sprint(lab.Count(2, 8)*len(padding)), "GET", "n")
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 	})
 }
 
 func TestCommandsWithAPeerWithoutAListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := cluster.New(t, cluster.Options{Uninvited: true, File: cluster.Same(orderedFile), Map: cluster.Same(orderedMap)})
+		c := cluster.New(t, cluster.Options{Uninvited: true, File: cluster.Same(clustertest.OrderedFile), Map: cluster.Same(clustertest.OrderedMap)})
 		settings, _, _ := c.Settings(1)
 		program, err := c.Open(cluster.Machine{Addr: cluster.Addr(1)}, lateral.Config{Host: "h1", CCF: settings})
 		if err != nil {
@@ -237,7 +232,7 @@ func TestCommandsWithAPeerWithoutAListener(t *testing.T) {
 }
 
 func TestBoundRequestWaitsForAPrimaryAlone(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		bound, other := c.Client(2), c.Client(2)
 		other.Run("SELECT 2", "SET k 0")
 		c.Partition(1, 2)
@@ -251,7 +246,7 @@ func TestBoundRequestWaitsForAPrimaryAlone(t *testing.T) {
 			}
 		}
 		c.Heal()
-		expectReplies(bound, "OK")
-		dialogue(bound, "MGET a loc:a -> [1 2]")
+		clustertest.ExpectReplies(bound, "OK")
+		clustertest.Dialogue(bound, "MGET a loc:a -> [1 2]")
 	}, withPrefixes)
 }

@@ -15,6 +15,7 @@ import (
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // A skewedCluster has hosts with adjustable clocks, and a key "session" with a TTL of ten minutes.
@@ -170,11 +171,11 @@ func TestAbsoluteTimesCountByTheClientsHost(t *testing.T) {
 			client.Run("MSET a 1 b 1 c 1", "PEXPIREAT a "+end, "SET d 1 PXAT "+end)
 			client.Expect("#1", "EVAL", "return redis.call('PEXPIREAT', 'b', ARGV[1])", "0", end)
 			client.Expect("#1", "EVAL", "local t = redis.call('TIME') return redis.call('PEXPIREAT', 'c', (t[1] + 3600) * 1000 + math.floor(t[2] / 1000))", "0")
-			dialogue(client, "TTL a -> #3600", "TTL b -> #3600", "TTL c -> #3600", "TTL d -> #3600", "PEXPIRETIME a -> #"+end)
+			clustertest.Dialogue(client, "TTL a -> #3600", "TTL b -> #3600", "TTL c -> #3600", "TTL d -> #3600", "PEXPIRETIME a -> #"+end)
 		}
 		const seconds = "redis.call('SET', 'a', 1) return tonumber(redis.call('TIME')[1])"
-		first, _ := number(c.Client(1).Do("EVAL", seconds, "0"))
-		second, _ := number(c.Client(2).Do("EVAL", seconds, "0"))
+		first, _ := clustertest.Number(c.Client(1).Do("EVAL", seconds, "0"))
+		second, _ := clustertest.Number(c.Client(2).Do("EVAL", seconds, "0"))
 		if first == 0 || second < first || second > first+1 {
 			c.T.Errorf("TIME in scripts from the two hosts = %d and %d, want them in order and at most 1s apart", first, second)
 		}

@@ -13,6 +13,7 @@ import (
 	"lateral"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -22,8 +23,8 @@ const loadingReply = "-" + string(keyspace.ErrLoading)
 // Host 1 is the primary.
 func onThreeSmallHosts(t *testing.T, test func(c *cluster.Cluster)) {
 	small := func(_ int, config *lateral.Config) { config.MaxMemory = 128 << 20 }
-	cluster.Run(t, cluster.Options{Hosts: 3, ConfigureNode: small, ConfigureServer: allowNaps}, func(c *cluster.Cluster) {
-		expectPrimary(c, 1)
+	cluster.Run(t, cluster.Options{Hosts: 3, ConfigureNode: small, ConfigureServer: clustertest.AllowNaps}, func(c *cluster.Cluster) {
+		clustertest.ExpectPrimary(c, 1)
 		for _, host := range c.Running() {
 			c.Client(host).Expect("#0", "DBSIZE")
 		}
@@ -57,9 +58,9 @@ func sendPops(c *cluster.Cluster, host int) (expect func()) {
 	script.Send("EVAL", "return redis.call('rpop', KEYS[1])", "1", "b")
 	transaction.Send("EXEC")
 	return func() {
-		expectReplies(plain, "job")
-		expectReplies(script, "job")
-		expectReplies(transaction, "[job]")
+		clustertest.ExpectReplies(plain, "job")
+		clustertest.ExpectReplies(script, "job")
+		clustertest.ExpectReplies(transaction, "[job]")
 	}
 }
 
@@ -102,11 +103,11 @@ func TestOutcomesReachAPartitionedHost(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				c.Heal()
 
-				expectReplies(served, "[small job]")
-				expectReplies(servedLarge, "[large "+large+"]")
+				clustertest.ExpectReplies(served, "[small job]")
+				clustertest.ExpectReplies(servedLarge, "[large "+large+"]")
 				expectPops()
 				c.Client(2).Expect("#1", "LPUSH", "later", "job")
-				expectReplies(idle, "[later job]")
+				clustertest.ExpectReplies(idle, "[later job]")
 				expectJobsTakenOnce(c.Client(3))
 			})
 		})
@@ -141,11 +142,11 @@ func TestOutcomesReachTheClientsOfADeposedPrimary(t *testing.T) {
 			c.Client(2).Expect("#1", "LPUSH", "later", "job")
 			c.Heal()
 
-			expectReplies(worker, "[small job]")
+			clustertest.ExpectReplies(worker, "[small job]")
 			expectPops()
-			expectReplies(pipeline, "job", "#1", "between", "1", "#1", "#2")
-			expectReplies(late, "job")
-			expectReplies(blocked, "[later job]")
+			clustertest.ExpectReplies(pipeline, "job", "#1", "between", "1", "#1", "#2")
+			clustertest.ExpectReplies(late, "job")
+			clustertest.ExpectReplies(blocked, "[later job]")
 			pipeline.Expect("#0", "EXISTS", "d", "e")
 			pipeline.Expect("[x y]", "LRANGE", "l", "0", "-1")
 			expectJobsTakenOnce(pipeline)
@@ -173,6 +174,6 @@ func TestJobsOutlastABreakDuringAFullSync(t *testing.T) {
 		c.Client(2).Expect("#1", "LPUSH", "jobs", "job")
 		time.Sleep(5 * time.Second)
 		c.Heal()
-		expectReplies(worker, "[jobs job]")
+		clustertest.ExpectReplies(worker, "[jobs job]")
 	})
 }

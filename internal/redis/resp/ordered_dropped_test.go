@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // The primary stops waiting for a replica that takes too long to receive a large value. The replica's clients must
@@ -21,7 +22,7 @@ func TestDroppedReplicaAnswersDuringALargeTransfer(t *testing.T) {
 		from, to := cluster.Addr(1), cluster.Addr(2)
 		c.Net.SetRate(from, to, 1<<20)
 		primary.Send("SET", "large", strings.Repeat("x", size))
-		settle()
+		clustertest.Settle()
 		replica.Expect("#1", "INCR", "n")
 		replica.Expect("1", "GET", "n")
 		if sent := c.Net.Traffic(from, to).Bytes; sent > size*3/4 {
@@ -37,7 +38,7 @@ func TestPopTimeoutIncludesTheWaitForACommit(t *testing.T) {
 		writer, worker := c.Client(1), c.Client(1)
 		c.Partition(1, 2)
 		writer.Send("SET", "k", "v")
-		settle()
+		clustertest.Settle()
 		worker.Send("BLPOP", "queue", "0.5")
 		writer.Receive()
 		time.Sleep(200 * time.Millisecond) // virtual time

@@ -12,6 +12,7 @@ import (
 
 	"lateral"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 )
 
@@ -52,7 +53,7 @@ func TestOrderedPrimariesCrashInTurn(t *testing.T) {
 //ci:race
 func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 	for _, behind := range []int{2, 3} {
-		inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+		clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
 			r := newRace(c, 1, 2, 3)
 			time.Sleep(moment)
 			c.Block(1, behind)
@@ -71,7 +72,7 @@ func TestOrderedSuccessorCollectsWrites(t *testing.T) {
 //
 //ci:race
 func TestOrderedLaggardCatchesUpFirst(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		const keys = 20
 		writer, reader := c.Client(1), c.Client(2)
 		c.Delay(1, 2, 600*time.Millisecond)
@@ -95,7 +96,7 @@ func TestOrderedLaggardCatchesUpFirst(t *testing.T) {
 // The crash of host 4 makes the remaining hosts reconcile their data. This must not deliver writes to host 3 ahead of
 // its delayed replication stream, or its clients could see partial transactions.
 func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
-	inOrderedCluster(t, 4, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 4, func(c *cluster.Cluster) {
 		c.Delay(1, 3, 100*time.Millisecond)
 		r := newRace(c, 1, 2, 3)
 		time.Sleep(moment)
@@ -107,7 +108,7 @@ func TestOrderedSyncDoesNotPassTheLog(t *testing.T) {
 
 // A replica shows a transaction atomically, even if it arrives in several frames over a slow link.
 func TestOrderedTransactionArrivesInParts(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		const keys = 20
 		c.Net.SetRate(cluster.Addr(1), cluster.Addr(2), 10<<20)
 		requests := []string{"MULTI"}
@@ -142,7 +143,7 @@ func TestOrderedReplicaCrashes(t *testing.T) {
 //ci:race
 func TestOrderedRollingRestart(t *testing.T) {
 	for _, n := range []int{2, 3} {
-		inOrderedCluster(t, n, func(c *cluster.Cluster) {
+		clustertest.InOrderedCluster(t, n, func(c *cluster.Cluster) {
 			r := newRace(c, cluster.UpTo(n)...)
 			for host := 1; host <= n; host++ {
 				time.Sleep(moment)
@@ -171,7 +172,7 @@ func TestOrderedHostStopsResponding(t *testing.T) {
 				limit := 3 * time.Second
 				if n == 2 && silent == 1 {
 					time.Sleep(limit)
-					takeOver(c, 2)
+					clustertest.TakeOver(c, 2)
 					limit += time.Second
 				}
 				r.awaitProgress()
@@ -183,7 +184,7 @@ func TestOrderedHostStopsResponding(t *testing.T) {
 
 func TestOrderedLinksBreak(t *testing.T) {
 	for _, n := range []int{2, 3, 5} {
-		inOrderedCluster(t, n, func(c *cluster.Cluster) {
+		clustertest.InOrderedCluster(t, n, func(c *cluster.Cluster) {
 			r := newRace(c, cluster.UpTo(n)...)
 
 			for host := 2; host <= n; host++ {
@@ -202,7 +203,7 @@ func TestOrderedLinksBreak(t *testing.T) {
 // A connection reset on a high-latency link must not make the replica take over, even though the two round trips
 // needed to reconnect exceed the time allowed for answering a dial.
 func TestOrderedSlowLinkBreaks(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		c.Delay(1, 2, 170*time.Millisecond)
 		c.Delay(2, 1, 170*time.Millisecond)
 		c.Net.Cut(cluster.Addr(1), cluster.Addr(2))
@@ -217,7 +218,7 @@ func TestOrderedSlowLinkBreaks(t *testing.T) {
 
 func TestOrderedSlowMemberReadsNothingOld(t *testing.T) {
 	for _, n := range []int{2, 3} {
-		inOrderedCluster(t, n, func(c *cluster.Cluster) {
+		clustertest.InOrderedCluster(t, n, func(c *cluster.Cluster) {
 			r := newRace(c, cluster.UpTo(n)...)
 			time.Sleep(moment)
 			r.excuse(2)
@@ -343,9 +344,9 @@ func TestOrderedBurstKeepsReplicaInSync(t *testing.T) {
 }
 
 func TestHostWithoutAnOrderedRegionIsNotReady(t *testing.T) {
-	inOrderedCluster(t, 1, func(c *cluster.Cluster) {
-		inDatabase(c, 1, "1").Expect("OK", "SET", "k", "v")
-		c.File = cluster.Same(strings.Replace(orderedFile, "B.cacheattributes.Mode=ordered", "B.cacheattributes.Mode=local", 1))
+	clustertest.InOrderedCluster(t, 1, func(c *cluster.Cluster) {
+		clustertest.InDatabase(c, 1, "1").Expect("OK", "SET", "k", "v")
+		c.File = cluster.Same(strings.Replace(clustertest.OrderedFile, "B.cacheattributes.Mode=ordered", "B.cacheattributes.Mode=local", 1))
 		c.Start(2)
 		time.Sleep(5 * time.Second)
 		if why := fmt.Sprint(c.Nodes[2].Ready()); !strings.Contains(why, "region B is ordered in the cluster") {
@@ -370,19 +371,11 @@ func TestCommandOfAClientThatHasGoneDoesNotRun(t *testing.T) {
 			}
 		}
 		time.Sleep(10 * time.Second)
-		takeOver(c, 2)
+		clustertest.TakeOver(c, 2)
 		if reply := patient.Receive(); reply != "#1" {
 			t.Errorf("RPUSH of the client that stayed connected = %s, want #1", reply)
 		}
 		patient.Expect("[once]", "LRANGE", "jobs", "0", "-1")
 		patient.Expect("[a]", "LRANGE", "waiting", "0", "-1")
 	})
-}
-
-func takeOver(c *cluster.Cluster, host int) {
-	c.T.Helper()
-	_, err := c.Nodes[host].Takeover(c.T.Context(), true)
-	if err != nil {
-		c.T.Fatal(err)
-	}
 }

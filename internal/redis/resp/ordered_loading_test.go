@@ -18,6 +18,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -71,27 +72,27 @@ func expectRelays(c *cluster.Cluster, host int) {
 func TestLoadingHostServes(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		one.Run("SET k new")
-		dialogue(two, "GET k -> new", "INCR n -> #1", "HGETALL h -> [f 1]", "DBSIZE -> #4", "SCAN 0 MATCH k COUNT 100000 -> [0 [k]]", "PING -> PONG",
+		clustertest.Dialogue(two, "GET k -> new", "INCR n -> #1", "HGETALL h -> [f 1]", "DBSIZE -> #4", "SCAN 0 MATCH k COUNT 100000 -> [0 [k]]", "PING -> PONG",
 			"RPUSH l a -> #1", "BLPOP l 0 -> [l a]", "CONFIG SET maxmemory-policy noeviction -> OK", "WAIT 0 0 -> #0")
 		two.Expect("new", "EVAL_RO", "return redis.call('get', KEYS[1])", "1", "k")
-		expectLast(two, "[OK new]", "MULTI", "CLIENT SETNAME a", "GET k", "EXEC")
+		clustertest.ExpectLast(two, "[OK new]", "MULTI", "CLIENT SETNAME a", "GET k", "EXEC")
 		expectRelays(c, 2)
 		hosts := c.Nodes[1].Status().Order.Hosts
 		if !slices.ContainsFunc(hosts, func(h cache.HostStatus) bool { return !h.Self && h.State == cache.HostBehind }) {
 			t.Errorf("hosts on the primary = %+v, want a replica that is behind", hosts)
 		}
 		c.AwaitReady(2)
-		dialogue(two, "GET k -> new", "INCR n -> #2")
+		clustertest.Dialogue(two, "GET k -> new", "INCR n -> #2")
 	})
 }
 
 func TestWatchOnLoadingHost(t *testing.T) {
 	withoutCopy(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
-		expectLast(two, "[#1]", "WATCH k absent", "MULTI", "INCR n", "EXEC")
+		clustertest.ExpectLast(two, "[#1]", "WATCH k absent", "MULTI", "INCR n", "EXEC")
 		for _, change := range []string{"SET k changed", "PEXPIRE k 900000", "DEL k", "SET k new"} {
 			two.Run("WATCH k")
 			one.Run(change)
-			expectLast(two, "nil", "WATCH k", "MULTI", "GET n", "EXEC")
+			clustertest.ExpectLast(two, "nil", "WATCH k", "MULTI", "GET n", "EXEC")
 		}
 		kept, spoiled := c.Client(2), c.Client(2)
 		kept.Run("WATCH k h")
@@ -99,8 +100,8 @@ func TestWatchOnLoadingHost(t *testing.T) {
 		one.Run("INCR n")
 		expectRelays(c, 2)
 		c.AwaitReady(2)
-		expectLast(kept, "[new]", "MULTI", "GET k", "EXEC")
-		expectLast(spoiled, "nil", "MULTI", "GET k", "EXEC")
+		clustertest.ExpectLast(kept, "[new]", "MULTI", "GET k", "EXEC")
+		clustertest.ExpectLast(spoiled, "nil", "MULTI", "GET k", "EXEC")
 	})
 }
 
@@ -111,14 +112,14 @@ func TestBlockedReadOnLoadingHost(t *testing.T) {
 		two.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
 		time.Sleep(time.Second)
 		one.Run("XADD s 2 f v")
-		expectReplies(two, "[[s [[2-0 [f v]]]]]")
+		clustertest.ExpectReplies(two, "[[s [[2-0 [f v]]]]]")
 		two.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
 		time.Sleep(time.Second)
 		expectRelays(c, 2)
 		c.AwaitReady(2)
 		c.Stop(1)
 		c.Client(2).Run("XADD s 3 f v")
-		expectReplies(two, "[[s [[3-0 [f v]]]]]")
+		clustertest.ExpectReplies(two, "[[s [[3-0 [f v]]]]]")
 	})
 }
 
@@ -135,7 +136,7 @@ func TestRelayedReadKeepsItsPlaceInAStream(t *testing.T) {
 		c.Boot(1)
 		c.Client(3).Run("XADD s 2 f v")
 		c.Heal()
-		expectReplies(reader, "[[s [[2-0 [f v]]]]]")
+		clustertest.ExpectReplies(reader, "[[s [[2-0 [f v]]]]]")
 	})
 }
 
@@ -145,10 +146,10 @@ func TestTrackingOnLoadingHost(t *testing.T) {
 		time.Sleep(time.Second) // let the full sync start first, because it invalidates all client-side caches
 		two.Run("HELLO 3", "CLIENT TRACKING ON")
 		two.Expect("old", "GET", "k")
-		expectReplies(two, ">invalidate [k]<")
+		clustertest.ExpectReplies(two, ">invalidate [k]<")
 		two.Expect("#1", "INCR", "n")
-		expectLast(two, "[old]", "MULTI", "GET k", "EXEC")
-		expectReplies(two, ">invalidate nil<")
+		clustertest.ExpectLast(two, "[old]", "MULTI", "GET k", "EXEC")
+		clustertest.ExpectReplies(two, ">invalidate nil<")
 		expectRelays(c, 2)
 	})
 }
@@ -164,11 +165,11 @@ func TestNotificationsOnLoadingHost(t *testing.T) {
 		time.Sleep(time.Second)
 		one.Run("GET k")
 		expectRelays(c, 2)
-		expectReplies(two, "[message __keyspace@0__:h hset]", "[message __keyspace@0__:s del]", "[message __keyspace@0__:k expire]",
+		clustertest.ExpectReplies(two, "[message __keyspace@0__:h hset]", "[message __keyspace@0__:s del]", "[message __keyspace@0__:k expire]",
 			"[message __keyspace@0__:k expired]")
 		c.AwaitReady(2)
 		one.Run("SET k new")
-		expectReplies(two, "[message __keyspace@0__:k set]")
+		clustertest.ExpectReplies(two, "[message __keyspace@0__:k set]")
 	})
 }
 
@@ -239,7 +240,7 @@ func TestFormerPrimaryServesWhileItLoads(t *testing.T) {
 		"power": func(c *cluster.Cluster) { c.Isolate(1); c.PowerFail(1); time.Sleep(time.Minute); c.Heal() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 				c.Client(1).Expect("#1", "INCR", "n")
 				time.Sleep(2 * time.Second)
 				end(c)
@@ -249,7 +250,7 @@ func TestFormerPrimaryServesWhileItLoads(t *testing.T) {
 				if took := time.Since(began); took > time.Second {
 					t.Errorf("the first reply took %v, want at most 1s", took)
 				}
-				expectPrimary(c, 2)
+				clustertest.ExpectPrimary(c, 2)
 				c.Client(1).Expect("2", "GET", "n")
 			})
 		})
@@ -285,7 +286,7 @@ func TestLoadingHostDoesNotRelayToAPrimaryThatLacksItsWrites(t *testing.T) {
 			t.Error("the loading host forwards to a primary that lacks its writes")
 		}
 		time.Sleep(slowLoad)
-		expectObstacle(c, 1, cache.ObstacleDiverged, "join --again")
+		clustertest.ExpectObstacle(c, 1, cache.ObstacleDiverged, "join --again")
 		c.Client(2).Expect("#1", "INCR", "n")
 	})
 }
@@ -298,7 +299,7 @@ func TestLoadingHostHasTheClustersUsers(t *testing.T) {
 		if reply := c.Client(2).Try("GET k"); reply == "v" {
 			t.Error("a client has read a key without the password")
 		}
-		expectLast(c.Client(2), "v", "AUTH secret", "GET k")
+		clustertest.ExpectLast(c.Client(2), "v", "AUTH secret", "GET k")
 		expectRelays(c, 2)
 	})
 }
@@ -328,7 +329,7 @@ func TestOutcomesReachAHostThatLoads(t *testing.T) {
 		two.Send("INCR", "n")
 		time.Sleep(10 * time.Second)
 		c.Heal()
-		expectReplies(two, "#2")
+		clustertest.ExpectReplies(two, "#2")
 		two.Expect("#3", "INCR", "n")
 		expectRelays(c, 2)
 	})

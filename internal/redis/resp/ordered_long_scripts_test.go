@@ -15,6 +15,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -31,25 +32,25 @@ func expectEverywhere(c *cluster.Cluster, want string) {
 	time.Sleep(2 * time.Second)
 	hosts := cluster.UpTo(len(c.Nodes))
 	for _, host := range hosts {
-		expectContents(c.Client(host), want)
+		clustertest.ExpectContents(c.Client(host), want)
 	}
 	for _, host := range hosts {
 		c.Kill(host)
 	}
 	for _, host := range hosts {
 		c.Start(host)
-		if err := orderOf(c.Nodes[host]).Views.Takeover(c.T.Context()); err != nil {
+		if err := clustertest.OrderOf(c.Nodes[host]).Views.Takeover(c.T.Context()); err != nil {
 			c.T.Fatal(err)
 		}
 		c.AwaitReady(host)
-		expectContents(c.Client(host), want)
+		clustertest.ExpectContents(c.Client(host), want)
 		c.Kill(host)
 	}
 }
 
 func TestLongScriptRunsToItsEnd(t *testing.T) {
 	for origin := 1; origin <= 2; origin++ {
-		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 			runs := c.Client(origin)
 			runs.Run("RPUSH from job")
 			runs.Send("EVAL", withNap+"local job = redis.call('lpop', 'from') nap(20000) return redis.call('rpush', 'to', job)", "0")
@@ -60,7 +61,7 @@ func TestLongScriptRunsToItsEnd(t *testing.T) {
 			}
 			for _, w := range waiting {
 				expectPrefix(t, w.Receive(), "-BUSY")
-				dialogue(w, "GET k -> -BUSY", "PING -> -BUSY", "MULTI -> OK", "EXEC -> -EXECABORT Transaction discarded because of: BUSY")
+				clustertest.Dialogue(w, "GET k -> -BUSY", "PING -> -BUSY", "MULTI -> OK", "EXEC -> -EXECABORT Transaction discarded because of: BUSY")
 			}
 			for _, h := range c.Nodes {
 				expectPrefix(t, h.Status().Order.Problem, "a script on")
@@ -80,14 +81,14 @@ while true do redis.call('incr', 'n') nap(10) end`
 
 func TestEndlessScriptIsKilledFromAnyHost(t *testing.T) {
 	for _, hosts := range [][2]int{{1, 1}, {1, 2}, {2, 1}, {2, 2}, {2, 3}} {
-		inPersistentCluster(t, max(2, hosts[1]), func(c *cluster.Cluster) {
+		clustertest.InPersistentCluster(t, max(2, hosts[1]), func(c *cluster.Cluster) {
 			runs, kills, listens := c.Client(hosts[0]), c.Client(hosts[1]), c.Client(1)
 			runs.Run("RPUSH list a b", "SET n 1", "MULTI", "SET queued 1")
 			listens.Run("SUBSCRIBE news")
 			runs.Expect("QUEUED", "EVAL", endless, "0")
 			runs.Send("EXEC")
 			time.Sleep(8 * time.Second)
-			dialogue(kills, "SCRIPT KILL -> OK", "GET n -> 1", "SCRIPT KILL -> -NOTBUSY")
+			clustertest.Dialogue(kills, "SCRIPT KILL -> OK", "GET n -> 1", "SCRIPT KILL -> -NOTBUSY")
 			expectPrefix(t, runs.Receive(), "-EXECABORT Transaction discarded because of: Script killed by user")
 			runs.Run("PUBLISH news 2")
 			expectPrefix(t, listens.Receive(), "[message news 2]")
@@ -98,7 +99,7 @@ func TestEndlessScriptIsKilledFromAnyHost(t *testing.T) {
 
 func TestEndlessScriptEndsWithItsHost(t *testing.T) {
 	for _, end := range []func(*cluster.Cluster, int){(*cluster.Cluster).Stop, (*cluster.Cluster).Kill} {
-		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 			runs := c.Client(1)
 			runs.Run("RPUSH list a b", "SET n 1")
 			runs.Send("EVAL", endless, "0")
@@ -112,7 +113,7 @@ func TestEndlessScriptEndsWithItsHost(t *testing.T) {
 }
 
 func TestStopEndsAForwardedScript(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		runs := c.Client(2)
 		runs.Send("EVAL", endless, "0")
 		time.Sleep(8 * time.Second)
@@ -127,7 +128,7 @@ func TestStopEndsAForwardedScript(t *testing.T) {
 func TestEndlessReadOfAReplicaIsKilledFromThePrimary(t *testing.T) {
 	script := []string{"EVAL_RO", withNap + "while true do nap(10) end", "0"}
 	for _, before := range [][]string{{"PING"}, {"HELLO 3", "CLIENT TRACKING on"}, {"MULTI"}, {"MULTI", "CLIENT ID"}} {
-		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 			runs, kills := c.Client(2), c.Client(1)
 			runs.Run(before...)
 			runs.Send(script...)
@@ -148,26 +149,26 @@ func TestEndlessReadOfAReplicaIsKilledFromThePrimary(t *testing.T) {
 }
 
 func TestFullRegionRefusesAWholeTransaction(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		client.Run("MSET a 1 b 1")
 		expectPrefix(t, client.Try("MULTI", "INCR a", "DEL absent", "SET lock 1 EX 60", "EXEC"), "-EXECABORT")
 		expectPrefix(t, client.Try("MULTI", "DEL b", "SET lock 1 EX 60", "EXEC"), "[#1 OK]")
-		expectContents(client, "a=1; lock=1")
+		clustertest.ExpectContents(client, "a=1; lock=1")
 	}, func(c *cluster.Options) {
-		c.File = cluster.Same(orderedFile + "jcs.region.A.cacheattributes.MaxObjects=2\n")
+		c.File = cluster.Same(clustertest.OrderedFile + "jcs.region.A.cacheattributes.MaxObjects=2\n")
 	})
 }
 
 // Writes pipelined before a slow script are acknowledged separately, so they do not run again after a failover.
 func TestPipelineBeforeASlowScriptRunsOnce(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		client, script := c.Client(2), withNap+"nap(3000) return redis.call('rpush', 'log', 'script')"
 		fmt.Fprintf(client, "RPUSH log first\r\n*3\r\n$4\r\nEVAL\r\n$%d\r\n%s\r\n$1\r\n0\r\n", len(script), script)
 		time.Sleep(time.Second)
 		c.Kill(1)
 		expectPrefix(t, client.Receive()+client.Receive(), "#1#2")
-		expectContents(client, "log=[first script]")
+		clustertest.ExpectContents(client, "log=[first script]")
 	})
 }
 
@@ -205,7 +206,7 @@ func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 		}
 	}
 	const writes = "redis.call('lpop', 'list') redis.call('incr', 'n') "
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		for _, at := range [][2]int{{2, 0}, {1, 0}, {2, 2}, {2, 3}} {
 			client := c.Client(at[0])
 			client.Run(fmt.Sprint("SELECT ", at[1]), "FLUSHDB", "RPUSH list a b", "SET n 1", "SET large "+large)
@@ -219,12 +220,12 @@ func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 				expectRefusal(client.Do("EVAL", writes+script, "0"))
 			}
 			client.Run("DEL large")
-			expectContents(client, "list=[a b]; n=1")
+			clustertest.ExpectContents(client, "list=[a b]; n=1")
 
 			// As in Redis, an ordinary command error does not roll back the other writes.
 			expectPrefix(t, client.Do("EVAL", writes+"redis.call('incr', 'list')", "0"), "-WRONGTYPE")
 			expectPrefix(t, client.Try("MULTI", "INCR n", "INCR list", "EXEC"), "[#3 -WRONGTYPE")
-			expectContents(client, "list=[b]; n=3")
+			clustertest.ExpectContents(client, "list=[b]; n=3")
 		}
 	}, func(c *cluster.Options) {
 		c.ConfigureServer = func(_ int, config *resp.Config) { config.Limit = fullMemory{} }
@@ -233,7 +234,7 @@ func TestLimitsLeaveNothingHalfDone(t *testing.T) {
 }
 
 func TestTransactionOfManyCommands(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		client.Run("MULTI")
 		for range 70 {

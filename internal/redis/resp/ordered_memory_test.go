@@ -12,6 +12,7 @@ import (
 
 	"lateral"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // withMemory returns cluster options with a memory limit for each host, in KiB. Keys with a TTL may be evicted.
@@ -21,9 +22,6 @@ func withMemory(limits map[int]int64) cluster.Options {
 		withFlag(host, "maxmemory-policy", "volatile-lru")(host, c)
 	}}
 }
-
-// makeCache lets all databases evict their keys with a TTL.
-func makeCache(c *cluster.Cluster) { c.Client(1).Run("CONFIG SET maxmemory-policy volatile-lru") }
 
 var largeValue = strings.Repeat("v", 8000)
 
@@ -38,10 +36,10 @@ func writeLarge(c *cluster.Cluster, host int, prefix string, count int, options 
 func expectEqualReplicas(c *cluster.Cluster, least, most int) {
 	c.T.Helper()
 	time.Sleep(2 * time.Second)
-	want := contentsOf(c.Client(1))
+	want := clustertest.ContentsOf(c.Client(1))
 	for host := range c.Nodes {
-		keys, _ := number(c.Client(host).Words("DBSIZE"))
-		if equal := contentsOf(c.Client(host)) == want; keys < least || keys > most || !equal {
+		keys, _ := clustertest.Number(c.Client(host).Words("DBSIZE"))
+		if equal := clustertest.ContentsOf(c.Client(host)) == want; keys < least || keys > most || !equal {
 			c.T.Errorf("h%d has %d keys, want %d to %d; same contents as h1 = %v, want true", host, keys, least, most, equal)
 		}
 	}
@@ -124,19 +122,19 @@ func TestReplicaFreesWhatHasExpired(t *testing.T) {
 }
 
 func TestBoundsOfThePrimaryDecide(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		writeLarge(c, 2, "key", 30, " EX 9000")
 		expectEqualReplicas(c, 10, 10)
 	}, func(o *cluster.Options) {
 		o.File = func(host int) string {
-			return fmt.Sprintln(orderedFile+"jcs.region.A.cacheattributes.MaxObjects=", 10/host)
+			return fmt.Sprintln(clustertest.OrderedFile+"jcs.region.A.cacheattributes.MaxObjects=", 10/host)
 		}
 	})
 }
 
 func TestPrimaryDecidesWhatIsIdle(t *testing.T) {
 	const idle = "jcs.region.A.elementattributes.IsEternal=false\njcs.region.A.elementattributes.IdleTime=20\n"
-	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		c.Client(2).Run("RPUSH used a", "RPUSH idle a", "RPUSH again a")
 		c.Partition(2, 3) // so that h3 does not learn of the reads on h2
 		for range 7 {
@@ -144,9 +142,9 @@ func TestPrimaryDecidesWhatIsIdle(t *testing.T) {
 			c.Client(2).Expect("#1", "LLEN", "used")
 		}
 		c.Client(2).Run("RPUSH used b", "RPUSH again b")
-		expectContents(c.Client(3), "again=[b]; used=[a b]")
+		clustertest.ExpectContents(c.Client(3), "again=[b]; used=[a b]")
 		expectEqualReplicas(c, 2, 2)
-	}, func(o *cluster.Options) { o.File = cluster.Same(orderedFile + idle) })
+	}, func(o *cluster.Options) { o.File = cluster.Same(clustertest.OrderedFile + idle) })
 }
 
 func TestLoweredLimitHarmsOnlyItsReplica(t *testing.T) {
@@ -155,7 +153,7 @@ func TestLoweredLimitHarmsOnlyItsReplica(t *testing.T) {
 		c.Nodes[2].SetMaxMemory(500 << 10)
 		for round, pause := range []time.Duration{time.Second, time.Minute} {
 			time.Sleep(pause)
-			dialogue(c.Client(2), "SET k v -> -OOM", "EXISTS session0 -> #1")
+			clustertest.Dialogue(c.Client(2), "SET k v -> -OOM", "EXISTS session0 -> #1")
 			if reply := c.Client(2).Do("EVAL", "return redis.call('SET', 'k', 'v')", "0"); !strings.HasPrefix(reply, "-OOM") {
 				t.Errorf("SET in a script = %s, want OOM", reply)
 			}

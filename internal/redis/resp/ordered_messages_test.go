@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
@@ -87,7 +88,7 @@ func TestMessagesOfAPublisherStayInOrder(t *testing.T) {
 					var clients sync.WaitGroup
 					var stop atomic.Bool
 					for _, host := range c.Running() {
-						subscriber := subscriberAt(c, host)
+						subscriber := clustertest.SubscriberAt(c, host)
 						clients.Go(func() { followNumbers(c, host, subscriber) })
 					}
 					publisher := c.Client(3)
@@ -112,19 +113,19 @@ func TestMessagesOfAPublisherStayInOrder(t *testing.T) {
 //ci:race
 func TestLateMessageOfADeposedPrimaryReachesNoNewSubscriber(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-		publisher, earlier := c.Client(3), subscriberAt(c, 2)
+		publisher, earlier := c.Client(3), clustertest.SubscriberAt(c, 2)
 		publisher.Run("INCR n", "MULTI", "INCR n", "PUBLISH c 1")
 		c.Block(2, 1)
 		publisher.Send("EXEC")
 		time.Sleep(moment)
 		c.Isolate(1)
-		expectReplies(publisher, "[#2 #1]")
+		clustertest.ExpectReplies(publisher, "[#2 #1]")
 		expectDisconnected(earlier)
 
 		time.Sleep(5 * time.Second)
 		var subscribers sync.WaitGroup
 		for _, host := range c.Running() {
-			subscriber := subscriberAt(c, host)
+			subscriber := clustertest.SubscriberAt(c, host)
 			subscribers.Go(func() { followNumbers(c, host, subscriber) })
 		}
 		publisher.Run("PUBLISH c 2")
@@ -133,16 +134,16 @@ func TestLateMessageOfADeposedPrimaryReachesNoNewSubscriber(t *testing.T) {
 		publisher.Run("PUBLISH c 0")
 		subscribers.Wait()
 
-		last := subscriberAt(c, 2)
+		last := clustertest.SubscriberAt(c, 2)
 		c.Client(1).Run("PUBLISH c again")
-		expectMessage(last, "again")
+		clustertest.ExpectMessage(last, "again")
 	})
 }
 
 //ci:race
 func TestSubscribersOutlastAHandover(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-		subscriber, publisher := subscriberAt(c, 2), c.Client(3)
+		subscriber, publisher := clustertest.SubscriberAt(c, 2), c.Client(3)
 		var stop atomic.Bool
 		var publishing sync.WaitGroup
 		publishing.Go(func() { publishNumbers(publisher, &stop) })
@@ -170,7 +171,7 @@ func TestExitHidesNoLostMessage(t *testing.T) {
 		for _, rate := range []int{100_000, 250_000, 500_000} {
 			t.Run(fmt.Sprint(name, "/", rate), func(t *testing.T) {
 				cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-					subscriber, publisher := subscriberAt(c, 2), c.Client(1)
+					subscriber, publisher := clustertest.SubscriberAt(c, 2), c.Client(1)
 					a, b := cluster.Addr(1), cluster.Addr(2)
 					c.Net.Cut(a, b)
 					c.Partition(1, 2)

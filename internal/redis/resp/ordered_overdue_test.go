@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -72,7 +73,7 @@ func TestOverdueWorkerTakesNoJob(t *testing.T) {
 
 // A read that a light host has sent to the primary changes nothing, so it gets an error reply.
 func TestReadInFlightFailsInTime(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		reader := c.Client(3)
 		c.Isolate(3)
 		began := time.Now()
@@ -110,8 +111,8 @@ func TestBlockedCommandsEndInTime(t *testing.T) {
 		deadline := time.Now().Add(longestWait)
 		sendRaw(beforePop, "INCR n\r\nBLPOP other 0\r\n")
 		sendRaw(beforeWait, "SET k v\r\nWAIT 1 0\r\n")
-		expectReplies(pop, loadingReply)
-		expectReplies(stream, loadingReply)
+		clustertest.ExpectReplies(pop, loadingReply)
+		clustertest.ExpectReplies(stream, loadingReply)
 		expectClosedBy(deadline, beforeWait)
 		expectClosedBy(deadline, beforePop)
 	})

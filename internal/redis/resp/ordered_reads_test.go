@@ -15,6 +15,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // slowHop is a link delay that keeps a write in flight for a while, but is short enough for the replica to stay in
@@ -37,14 +38,14 @@ func TestReadWaitsForTheWriteThatItSees(t *testing.T) {
 		`SELECT 2|EVAL_RO "redis.call('SELECT', 0) return redis.call('GET', 'k')" 0`} {
 		reads[requests] = func(c *cluster.Cluster, host int) { c.Client(host).Try(strings.Split(requests, "|")...) }
 	}
-	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		c.Delay(1, 3, slowHop)
 		writer, slow, n := c.Client(1), c.Client(3), 0
 		for name, read := range reads {
 			for host := 1; host <= 2; host++ {
 				n++
 				writer.Send("INCR", "k")
-				settle()
+				clustertest.Settle()
 				began := time.Now()
 				c.Client(host).Expect("nil", "GET", "other")
 				if time.Since(began) > 0 {
@@ -60,7 +61,7 @@ func TestReadWaitsForTheWriteThatItSees(t *testing.T) {
 
 		reader := c.Client(2)
 		reader.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
-		settle()
+		clustertest.Settle()
 		writer.Send("XADD", "s", "1", "f", "v")
 		reader.Receive()
 		slow.Expect("#1", "XLEN", "s")
@@ -80,21 +81,21 @@ func fallBehind(c *cluster.Cluster) {
 }
 
 func TestHostThatIsBehindRelays(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		two, watcher := c.Client(2), c.Client(2)
 		two.Run("SET k old")
 		fallBehind(c)
-		dialogue(two, "GET k -> new", "PING -> PONG", "INCR n -> #1", "DBSIZE -> #202")
-		expectLast(two, "[1 new]", "MULTI", "GET n", "GET k", "EXEC")
+		clustertest.Dialogue(two, "GET k -> new", "PING -> PONG", "INCR n -> #1", "DBSIZE -> #202")
+		clustertest.ExpectLast(two, "[1 new]", "MULTI", "GET n", "GET k", "EXEC")
 		r := textRegion(c, 2, "A")
 		putErr := r.Put(c.T.Context(), "k", "newer")
 		if got, _, err := r.Get(c.T.Context(), "k"); got != "newer" {
 			t.Errorf("Get = %q, %v after Put = %v; want newer", got, err, putErr)
 		}
-		if orderOf(c.Nodes[2]).Reads.HasLease() {
+		if clustertest.OrderOf(c.Nodes[2]).Reads.HasLease() {
 			t.Error("the commands waited for the replica to catch up, want them forwarded")
 		}
-		expectLast(watcher, "[#2]", "WATCH k", "MULTI", "INCR n", "EXEC")
+		clustertest.ExpectLast(watcher, "[#2]", "WATCH k", "MULTI", "INCR n", "EXEC")
 	})
 }
 
@@ -106,19 +107,19 @@ func TestCommandsRideOutABlip(t *testing.T) {
 		c.Client(1).Run("SET k new")
 		reader.Send("GET", "k")
 		writer.Expect("#1", "INCR", "n")
-		expectReplies(reader, "new")
+		clustertest.ExpectReplies(reader, "new")
 	})
 }
 
 func TestRestOfARefusedPipelineIsRefused(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		three := c.Client(3)
 		c.Isolate(3)
 		time.Sleep(5 * time.Second)
 		io.WriteString(three, "INCR n\r\nBLPOP loc:none 20\r\nINCR n\r\n") // BLPOP delays the second INCR until the partition has healed
 		first := three.Receive()
 		c.Heal()
-		expectReplies(three, "nil")
+		clustertest.ExpectReplies(three, "nil")
 		if last := three.Receive(); !strings.HasPrefix(first, "-LOADING") || !strings.HasPrefix(last, "-LOADING") {
 			t.Errorf("INCRs on the isolated host = %s and %s, want LOADING for both", first, last)
 		}
@@ -131,7 +132,7 @@ func TestClientThatHasGoneDuringAPartitionTakesNoItem(t *testing.T) {
 		cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 			one, worker := c.Client(1), c.Client(2)
 			worker.Send(strings.Fields(pop)...)
-			settle()
+			clustertest.Settle()
 			c.Partition(1, 2)
 			one.Try("RPUSH l a b c", "ZADD z 1 a 2.5 b")
 			time.Sleep(5 * time.Second)
@@ -139,20 +140,20 @@ func TestClientThatHasGoneDuringAPartitionTakesNoItem(t *testing.T) {
 			time.Sleep(time.Second)
 			c.Heal()
 			time.Sleep(10 * time.Second)
-			dialogue(one, "LRANGE l 0 -1 -> [a b c]", "ZRANGE z 0 -1 WITHSCORES -> [a 1 b 2.5]")
+			clustertest.Dialogue(one, "LRANGE l 0 -1 -> [a b c]", "ZRANGE z 0 -1 WITHSCORES -> [a 1 b 2.5]")
 		})
 	}
 }
 
 func TestMinReplicasToWrite(t *testing.T) {
 	const refusal = "NOREPLICAS Not enough good replicas to write."
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		for strict := range c.Nodes {
 			admin, two, queued := c.Client(strict), c.Client(2), c.Client(2)
 			queued.Run("MULTI", "INCR n")
 			admin.Run("CONFIG SET min-replicas-to-write 2")
 			queued.Expect("-EXECABORT Transaction discarded because of: "+refusal, "EXEC")
-			dialogue(two, "INCR n -> -"+refusal, "GET n -> nil", "SET loc:k v -> OK")
+			clustertest.Dialogue(two, "INCR n -> -"+refusal, "GET n -> nil", "SET loc:k v -> OK")
 			two.Expect("nil", "EVAL", "return redis.call('GET', 'n')", "0")
 			if reply := admin.Do("EVAL", "return redis.call('INCR', 'n')", "0"); !strings.HasPrefix(reply, "-"+refusal) {
 				t.Errorf("script on h%d = %s, want NOREPLICAS", strict, reply)
@@ -171,16 +172,16 @@ func TestMinReplicasToWrite(t *testing.T) {
 			t.Errorf("a write that no replica has got the reply %s, want none", reply)
 		}
 		time.Sleep(time.Minute)
-		dialogue(c.Client(1), "INCR n -> -"+refusal, "GET n -> nil")
+		clustertest.Dialogue(c.Client(1), "INCR n -> -"+refusal, "GET n -> nil")
 	}, withPrefixes)
 }
 
 //ci:race
 func TestBlockedReadSeesWhatAFullSyncBrings(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		one, reader := c.Client(1), c.Client(2)
 		reader.Send("XREAD", "BLOCK", "60000", "STREAMS", "jobs", "$")
-		settle()
+		clustertest.Settle()
 		c.Partition(1, 2)
 		one.Run("SET k v")
 		time.Sleep(3 * time.Second) // The link closes, so the replica cannot get the log from its buffers.
@@ -188,13 +189,13 @@ func TestBlockedReadSeesWhatAFullSyncBrings(t *testing.T) {
 		for range 40 {
 			one.Expect("OK", "SET", "ballast", strings.Repeat("x", 128<<10))
 		}
-		before := orderOf(c.Nodes[2]).Transferred()
+		before := clustertest.OrderOf(c.Nodes[2]).Transferred()
 		c.Heal()
-		expectReplies(reader, job(1))
-		if orderOf(c.Nodes[2]).Transferred() == before {
+		clustertest.ExpectReplies(reader, job(1))
+		if clustertest.OrderOf(c.Nodes[2]).Transferred() == before {
 			t.Error("the replica did not get a full sync")
 		}
 	}, func(o *cluster.Options) {
-		o.File = cluster.Same(orderedFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1048576\n")
+		o.File = cluster.Same(clustertest.OrderedFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1048576\n")
 	})
 }

@@ -3,85 +3,22 @@
 package resp_test
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
-	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"lateral/internal/db/cmdlock"
-	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
-
-const orderedFile = `jcs.region.A.cacheattributes.Mode=ordered
-jcs.region.B.cacheattributes.Mode=ordered
-jcs.region.Loc.cacheattributes.Mode=local
-jcs.region.Rep.cacheattributes.Mode=replicate
-`
-
-const orderedMap = "0=A,1=B,2=Loc,3=Rep"
-
-// inOrderedCluster runs a test on a cluster without authentication or persistence. By default, databases 0 and 1 are
-// ordered (written through the primary), 2 is local, and 3 has Mode=replicate.
-func inOrderedCluster(t *testing.T, hosts int, test func(c *cluster.Cluster), edit ...func(o *cluster.Options)) {
-	o := cluster.Options{Hosts: hosts, Uninvited: true, File: cluster.Same(orderedFile), Map: cluster.Same(orderedMap), ConfigureServer: allowNaps}
-	for _, e := range edit {
-		e(&o)
-	}
-	cluster.Run(t, o, test)
-}
 
 // withNap is a script prefix that defines nap(ms), which sleeps in virtual time. It sleeps in steps of 10 ms, so
 // that the interpreter checks its time limit in between.
 const withNap = `local function nap(ms)
   for left = ms, 1, -10 do redis.log(redis.LOG_WARNING, 'nap ' .. math.min(left, 10)) for i = 1, 20 do end end
 end `
-
-func allowNaps(_ int, c *resp.Config) {
-	if c.Replicator != nil {
-		c.Logger = slog.New(napHandler{c.Logger.Handler(), c.Replicator.CommandLock()})
-	}
-}
-
-type napHandler struct {
-	slog.Handler
-	commandLock *cmdlock.Lock
-}
-
-func (h napHandler) Handle(ctx context.Context, r slog.Record) error {
-	ms := 0
-	for a := range r.Attrs {
-		if a.Key == "text" {
-			fmt.Sscanf(strings.Trim(a.Value.String(), `"'`), "nap %d", &ms)
-		}
-	}
-	if ms == 0 {
-		return h.Handler.Handle(ctx, r)
-	}
-	// Virtual time cannot advance while a goroutine waits for a mutex, and the running script may hold the command lock's
-	// mutex. Prolong makes other goroutines wait on a channel instead, so that the sleep can finish.
-	if h.commandLock.Hold() == nil {
-		h.commandLock.Prolong(func() bool { return false })
-		defer h.commandLock.Shorten()
-	}
-	time.Sleep(time.Duration(ms) * time.Millisecond)
-	return nil
-}
-
-// number parses an integer reply or a numeric string reply. It treats a nil reply as 0.
-func number(reply string) (n int, ok bool) {
-	if reply == "nil" {
-		return 0, true
-	}
-	n, err := strconv.Atoi(strings.TrimPrefix(reply, "#"))
-	return n, err == nil
-}
 
 // A race runs concurrent clients that increment and read a counter, and checks the guarantees of a single Redis
 // server.
@@ -179,8 +116,8 @@ func (r *race) read(host int, c *respconn.Conn) {
 		reply := c.Try("MULTI", "GET n", "LLEN log", "SELECT 1", "GET n", "SELECT 0", "EXEC")
 		var inA, items, inB string
 		fmt.Sscanf(reply, "[%s %s OK %s OK]", &inA, &items, &inB)
-		n, ok := number(inA)
-		length, _ := number(items)
+		n, ok := clustertest.Number(inA)
+		length, _ := clustertest.Number(items)
 		r.mu.Lock()
 		if (ok && (n < before || n != length || inA != inB)) || (!ok && !r.mayFailOn[host]) {
 			r.c.T.Errorf("h%d: read returned %q, want three equal numbers of at least the acknowledged %d", host, reply, before)
@@ -216,8 +153,8 @@ func (r *race) end(pause time.Duration) {
 	r.c.AwaitPrimary()
 	for host := range r.c.Nodes {
 		c := r.c.Client(host)
-		n, _ := number(c.Do("GET", "n"))
-		length, _ := number(c.Do("LLEN", "log"))
+		n, _ := clustertest.Number(c.Do("GET", "n"))
+		length, _ := clustertest.Number(c.Do("LLEN", "log"))
 		if len(r.drawn) == 0 || n != length || n < r.highest || n > len(r.drawn)+r.unknown {
 			t.Errorf("h%d: counter %d and list length %d do not match %d acknowledged writes up to %d and %d unknown outcomes", host, n, length, len(r.drawn), r.highest, r.unknown)
 		}
@@ -229,7 +166,7 @@ func (r *race) end(pause time.Duration) {
 func withTwoDatabases(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
 	cluster.Run(t, cluster.Options{Hosts: hosts}, func(c *cluster.Cluster) {
 		for _, host := range c.Running() {
-			inDatabase(c, host, "1").Expect("#0", "DBSIZE")
+			clustertest.InDatabase(c, host, "1").Expect("#0", "DBSIZE")
 		}
 		c.AwaitPrimary()
 		test(c)
@@ -244,10 +181,4 @@ func forClusterSizes(t *testing.T, test func(c *cluster.Cluster, n int)) {
 			withTwoDatabases(t, n, func(c *cluster.Cluster) { test(c, n) })
 		})
 	}
-}
-
-func inDatabase(c *cluster.Cluster, host int, database string) *respconn.Conn {
-	client := c.Client(host)
-	client.Run("SELECT " + database)
-	return client
 }

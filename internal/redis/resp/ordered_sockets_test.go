@@ -17,6 +17,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 )
 
@@ -45,7 +46,7 @@ jcs.region.X.cacheattributes.Founders=2
 	}
 	// Wait before writing. Each node may have founded its own cluster, and a write would prevent the two from merging.
 	lab.Eventually(t, time.Minute, func() error {
-		if orderOf(s.nodes[0]).Replicas() != 1 {
+		if clustertest.OrderOf(s.nodes[0]).Replicas() != 1 {
 			return errors.New("a node is not current")
 		}
 		return errors.Join(s.nodes[0].Ready(), s.nodes[1].Ready())
@@ -55,7 +56,7 @@ jcs.region.X.cacheattributes.Founders=2
 			s.client(i, "0").Until("#0", "DEL", key)
 		}
 	}
-	if !orderOf(s.nodes[0]).IsActivePrimary() {
+	if !clustertest.OrderOf(s.nodes[0]).IsActivePrimary() {
 		s.swap()
 	}
 	return s
@@ -90,7 +91,7 @@ func TestOrderedPipelinesThroughAHandover(t *testing.T) {
 				if i == 0 && round == 2 {
 					both.Go(func() { leaveOrder(t, s.nodes[0]) })
 				}
-				if _, ok := number(c.Try(slices.Repeat([]string{"INCR n"}, depth)...)); !ok {
+				if _, ok := clustertest.Number(c.Try(slices.Repeat([]string{"INCR n"}, depth)...)); !ok {
 					t.Error("a pipeline was not answered")
 				}
 				both.Wait()
@@ -116,8 +117,8 @@ func TestOrderedReadsNeverGoBack(t *testing.T) {
 	for round := range 100 {
 		writer.Send("INCR", "n")
 		io.WriteString(first, "GET n\r\n"+[]string{"PING", "INCR x:n"}[round%2]+"\r\n")
-		earlier, _ := number(first.Receive())
-		later, _ := number(second.Do("GET", "n"))
+		earlier, _ := clustertest.Number(first.Receive())
+		later, _ := clustertest.Number(second.Do("GET", "n"))
 		if later < earlier {
 			t.Fatalf("GET went backwards from %d on the primary to %d on the replica", earlier, later)
 		}

@@ -21,13 +21,14 @@ import (
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // These tests cover the fast paths of the default cluster, and the guarantees that those paths must keep.
 
 func TestWriteTakesThreeHops(t *testing.T) {
 	const hop = time.Millisecond
-	inOrderedCluster(t, 4, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 4, func(c *cluster.Cluster) {
 		writer := c.Client(2)
 		writer.Expect("#1", "INCR", "k")
 		for i, row := range []struct {
@@ -58,7 +59,7 @@ func TestWriteTakesThreeHops(t *testing.T) {
 
 func TestPipelinedTransactionsShareARoundTrip(t *testing.T) {
 	const hop = time.Millisecond
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		writer := c.Client(2)
 		writer.Expect("#1", "INCR", "k")
 		c.Delay(1, 2, hop)
@@ -135,7 +136,7 @@ func TestReadPassesTheCommandLock(t *testing.T) {
 		c.Client(c.Replicas()[0]).Run("SET k v", "HSET h f v")
 		for host, o := range orders {
 			reader := c.Client(host)
-			settle()
+			clustertest.Settle()
 			o.CommandLock().Lock()
 			reader.Expect("v", "GET", "k")
 			reader.Expect("v", "HGET", "h", "f")

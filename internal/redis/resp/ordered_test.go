@@ -16,42 +16,29 @@ import (
 	"time"
 
 	"lateral"
-	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
-	"lateral/internal/db/replication"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/testutil/resptest"
 )
 
-func expectPrimary(c *cluster.Cluster, want int) {
-	c.T.Helper()
-	if got := c.AwaitPrimary(); got != want {
-		c.T.Errorf("primary = h%d, want h%d", got, want)
-	}
-}
-
-func orderOf(n *cluster.Node) *replication.Replicator { return node.OfNode(n.Node).Replicator() }
-
 // leaveOrder performs the first step of a shutdown: the node stops being a primary or in-sync replica, but keeps
 // its clients.
-func leaveOrder(t testing.TB, n *cluster.Node) { orderOf(n).Views.Stop(t.Context()) }
+func leaveOrder(t testing.TB, n *cluster.Node) { clustertest.OrderOf(n).Views.Stop(t.Context()) }
 
 // handOver makes host 1, the primary of three hosts, step down. It returns the new primary.
 func handOver(c *cluster.Cluster) (heir int) {
 	leaveOrder(c.T, c.Nodes[1])
 	time.Sleep(time.Second)
 	for _, host := range []int{2, 3} {
-		if orderOf(c.Nodes[host]).IsActivePrimary() {
+		if clustertest.OrderOf(c.Nodes[host]).IsActivePrimary() {
 			return host
 		}
 	}
 	c.T.Fatal("no other host has become the primary")
 	return 0
 }
-
-// settle sleeps long enough for messages in flight to arrive over links with the default delay.
-func settle() { time.Sleep(10 * cluster.Hop) }
 
 func TestOrderedPipelineIsOneRoundTrip(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
@@ -76,10 +63,10 @@ func TestOrderedBlockedClientsAreServedInOrder(t *testing.T) {
 			w := c.Client(host)
 			w.Send("BLPOP", "jobs", "0")
 			workers = append(workers, w)
-			settle()
+			clustertest.Settle()
 		}
 		workers[3].Close()
-		settle()
+		clustertest.Settle()
 		c.Client(3).Expect("#5", "RPUSH", "jobs", "a", "b", "c", "d", "e")
 		for i, want := range map[int]string{0: "a", 1: "b", 2: "c", 4: "d"} {
 			if got := workers[i].Receive(); got != "[jobs "+want+"]" {
@@ -109,7 +96,7 @@ func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
 		for _, w := range workers {
 			w.Send("BRPOP", "jobs", "60")
 		}
-		settle()
+		clustertest.Settle()
 		heir := handOver(c)
 		other := c.Client(5 - heir)
 		other.Expect("#3", "RPUSH", "jobs", "x", "x", "x")
@@ -119,7 +106,7 @@ func TestOrderedBlockedClientsFollowThePrimary(t *testing.T) {
 			}
 		}
 		workers[0].Send("BRPOP", "jobs", "60")
-		settle()
+		clustertest.Settle()
 		c.Kill(heir)
 		other.Expect("#1", "RPUSH", "jobs", "y")
 		if got := workers[0].Receive(); got != "[jobs y]" {
@@ -141,7 +128,7 @@ func TestOrderedWatch(t *testing.T) {
 				t.Errorf("EXEC after %s = %s, want %s", change, got, want)
 			}
 		}
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 	})
 }
 
@@ -156,7 +143,7 @@ func TestOrderedTransactionSelects(t *testing.T) {
 			t.Errorf("GET after an aborted transaction = %s, want c", got)
 		}
 		two.Expect("#0", "MOVE", "k", "0")
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 	})
 }
 
@@ -168,7 +155,7 @@ func TestOrderedRequestsThatNeedTheirNode(t *testing.T) {
 		"script of another database": {"SELECT 2", "SET mine x", `EVAL "redis.call('SELECT', 0) pcall(redis.call, 'INCR', 'n')" 0`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+			clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 				c.Client(2).Try(requests...)
 				for host, want := range map[int]string{1: "nil", 2: "x"} {
 					conn := c.Client(host)
@@ -177,7 +164,7 @@ func TestOrderedRequestsThatNeedTheirNode(t *testing.T) {
 						t.Errorf("GET in the local region of h%d = %s, want %s", host, got, want)
 					}
 				}
-				expectPrimary(c, 1)
+				clustertest.ExpectPrimary(c, 1)
 			})
 		})
 	}
@@ -187,7 +174,7 @@ func TestOrderedNodesWithDifferentMaps(t *testing.T) {
 	swapped := func(c *cluster.Options) {
 		c.Map = func(host int) string { return map[int]string{1: "0=A,1=B", 2: "0=B,1=A"}[host] }
 	}
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		var racing sync.WaitGroup
 		for host := range c.Nodes {
 			conn := c.Client(host)
@@ -201,7 +188,7 @@ func TestOrderedNodesWithDifferentMaps(t *testing.T) {
 		racing.Wait()
 		c.Client(1).Expect("40", "GET", "n")
 		c.Client(2).Expect("nil", "GET", "n")
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 	}, swapped)
 }
 
@@ -283,7 +270,7 @@ func TestOrderedScriptIsTracked(t *testing.T) {
 
 //ci:race
 func TestOrderedGoAPI(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		ctx := context.Background()
 		regions := map[int]*lateral.Region[string]{}
 		for host, h := range c.Nodes {
@@ -318,7 +305,7 @@ func TestOrderedGoAPI(t *testing.T) {
 		if err := regions[2].Put(ctx, strings.Repeat("k", cache.MaxKey+1), "v"); !errors.Is(err, cache.ErrKey) && !errors.Is(err, cache.ErrTooLarge) {
 			t.Errorf("Put with an oversized key = %v, want ErrKey or ErrTooLarge", err)
 		}
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 	})
 }
 
@@ -339,7 +326,7 @@ func addUnderLock(t *testing.T, r *lateral.Region[string]) {
 //
 //ci:race
 func TestOrderedScenarios(t *testing.T) {
-	inOrderedCluster(t, 2, compareScenarios, func(c *cluster.Options) { c.Map = cluster.Same("0=A,1=B") })
+	clustertest.InOrderedCluster(t, 2, compareScenarios, func(c *cluster.Options) { c.Map = cluster.Same("0=A,1=B") })
 }
 
 func TestRelayedScenarios(t *testing.T) {
@@ -410,11 +397,11 @@ func TestOrderedBlockedClientsOutlastHandovers(t *testing.T) {
 			w := c.Client(3)
 			w.Send("BLPOP", "jobs", "0")
 			workers = append(workers, w)
-			settle()
+			clustertest.Settle()
 		}
 		for range 12 {
 			primary := 1
-			if !orderOf(c.Nodes[1]).IsActivePrimary() {
+			if !clustertest.OrderOf(c.Nodes[1]).IsActivePrimary() {
 				primary = 2
 			}
 			c.Restart(primary)

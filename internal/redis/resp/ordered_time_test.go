@@ -16,6 +16,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
@@ -40,7 +41,7 @@ func asCall(request string) string {
 
 // withDeadlines returns the contents of the selected database, followed by the PEXPIRETIME of each key in specimens.
 func withDeadlines(c *respconn.Conn) string {
-	all := strings.ReplaceAll(contentsOf(c), "xxxxxxxxxx", "")
+	all := strings.ReplaceAll(clustertest.ContentsOf(c), "xxxxxxxxxx", "")
 	for _, s := range specimens {
 		all += " " + c.Words("PEXPIRETIME "+s.key)
 	}
@@ -52,7 +53,7 @@ func withDeadlines(c *respconn.Conn) string {
 func TestReplicaAppliesAtThePrimarysTime(t *testing.T) {
 	for name, wait := range map[string]time.Duration{"renewed": 990 * time.Millisecond, "created again": 1010 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
-			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+			clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 				primary, replica := c.Client(1), c.Client(2)
 				first := []string{"HSET fields old 1 kept 1", "HPEXPIRE fields 1000 FIELDS 1 old"}
 				second := []string{"HINCRBY fields old 1", "HEXPIRE fields 900 FIELDS 1 old"}
@@ -69,7 +70,7 @@ func TestReplicaAppliesAtThePrimarysTime(t *testing.T) {
 				for _, s := range specimens {
 					replica.Expect("#0", "EXISTS", s.key)
 				}
-				expectContents(replica, "fields=1 kept")
+				clustertest.ExpectContents(replica, "fields=1 kept")
 				<-written
 				want := withDeadlines(primary)
 				if renewed := strings.Contains(want, "counter=11"); renewed != (name == "renewed") {
@@ -84,7 +85,7 @@ func TestReplicaAppliesAtThePrimarysTime(t *testing.T) {
 }
 
 func TestReplicaRemovesByTheTimeOfAnIdleLog(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		replica := c.Client(2)
 		replica.Run("SET a 1 PX 100", "HSET h f 1", "HPEXPIRE h 100 FIELDS 1 f")
 		time.Sleep(time.Minute)
@@ -102,7 +103,7 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 	local after = look()
 	redis.call('set', 'at', 1, 'pxat', ARGV[1])
 	return {before == after, redis.call('incr', 'n')}`
-	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+	clustertest.InBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 		for host := range c.Nodes {
 			on(host).Run("CONFIG SET notify-keyspace-events KEA")
 		}
@@ -111,7 +112,7 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 		client.Expect("[#1 #6]", "EVAL", script, "0", at)
 		time.Sleep(10 * time.Millisecond)
 		for host := range c.Nodes {
-			expectContents(on(host), "at=1")
+			clustertest.ExpectContents(on(host), "at=1")
 			on(host).Expect("#"+at, "PEXPIRETIME", "at")
 		}
 	})
@@ -120,14 +121,14 @@ func TestNothingExpiresWithinAScript(t *testing.T) {
 // A write forwarded by a replica must not run in the middle of a script on the primary, even if the script takes only
 // a few milliseconds.
 func TestWriteOfAReplicaWaitsForAShortScript(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		primary, replica := c.Client(1), c.Client(2)
 		replica.Run("RPUSH log first")
 		c.Delay(2, 1, 3*time.Millisecond)
 		replica.Send("RPUSH", "log", "follower")
 		primary.Expect("#2", "EVAL", withNap+"nap(8) return redis.call('rpush', 'log', 'script')", "0")
 		expectPrefix(t, replica.Receive(), "#3")
-		expectContents(replica, "log=[first script follower]")
+		clustertest.ExpectContents(replica, "log=[first script follower]")
 	})
 }
 
@@ -154,7 +155,7 @@ func TestReadOfSeveralKeysSeesOneInstant(t *testing.T) {
 }
 
 func TestNothingIsEvictedWithinATransaction(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		client.Run("HSET h old 1", "EXPIRE h 100", "MULTI")
 		for i := range 10 {
@@ -162,10 +163,10 @@ func TestNothingIsEvictedWithinATransaction(t *testing.T) {
 		}
 		client.Run("HSET h new 2", "EXEC")
 		for host := range c.Nodes {
-			dialogue(c.Client(host), "HLEN h -> #2", "TTL h -> #100", "DBSIZE -> #4")
+			clustertest.Dialogue(c.Client(host), "HLEN h -> #2", "TTL h -> #100", "DBSIZE -> #4")
 		}
 	}, func(c *cluster.Options) {
-		c.File = cluster.Same(orderedFile + "jcs.region.A.cacheattributes.MaxObjects=4\n")
+		c.File = cluster.Same(clustertest.OrderedFile + "jcs.region.A.cacheattributes.MaxObjects=4\n")
 	})
 }
 
@@ -191,7 +192,7 @@ func randomProgram(random *rand.Rand) (parts []string) {
 
 func TestRandomProgramsWhileKeysExpire(t *testing.T) {
 	for seed := range uint64(4) {
-		inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 			random := rand.New(rand.NewPCG(seed, 1))
 			clients := []*respconn.Conn{c.Client(1), c.Client(2)}
 			c.Delay(1, 2, time.Duration(1+10*seed)*time.Millisecond)

@@ -18,6 +18,7 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
@@ -25,22 +26,9 @@ import (
 // onTwoHosts runs a test with one client on the primary, host 1, and another on the replica, host 2.
 func onTwoHosts(t *testing.T, test func(c *cluster.Cluster, one, two *respconn.Conn)) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		expectPrimary(c, 1)
+		clustertest.ExpectPrimary(c, 1)
 		test(c, c.Client(1), c.Client(2))
 	})
-}
-
-func subscriberAt(c *cluster.Cluster, host int) *respconn.Conn {
-	conn := c.Client(host)
-	conn.Run("SUBSCRIBE c")
-	return conn
-}
-
-func expectMessage(conn *respconn.Conn, text any) {
-	conn.T.Helper()
-	if got := conn.Receive(); got != fmt.Sprintf("[message c %v]", text) {
-		conn.T.Fatalf("got %.100s, want the message %.100v", got, fmt.Sprint(text))
-	}
 }
 
 func expectDisconnected(conn *respconn.Conn) {
@@ -52,7 +40,7 @@ func expectDisconnected(conn *respconn.Conn) {
 
 func TestBurstOfMessagesArrivesInOrder(t *testing.T) {
 	onTwoHosts(t, func(c *cluster.Cluster, _, two *respconn.Conn) {
-		subscriber, large := subscriberAt(c, 1), strings.Repeat("x", lab.Count(2<<20, 20_000_000))
+		subscriber, large := clustertest.SubscriberAt(c, 1), strings.Repeat("x", lab.Count(2<<20, 20_000_000))
 		var burst []string
 		for i := range lab.Count(2000, 100_000) {
 			burst = append(burst, fmt.Sprint("PUBLISH c ", i))
@@ -61,11 +49,11 @@ func TestBurstOfMessagesArrivesInOrder(t *testing.T) {
 			last := len(around) - 1
 			two.Try(slices.Concat(around[:last], burst, around[last:])...)
 			for i := range burst {
-				expectMessage(subscriber, i)
+				clustertest.ExpectMessage(subscriber, i)
 			}
 		}
 		two.Expect("#1", "PUBLISH", "c", large)
-		expectMessage(subscriber, large)
+		clustertest.ExpectMessage(subscriber, large)
 	})
 }
 
@@ -73,7 +61,7 @@ func TestMessagesFollowTheirWrites(t *testing.T) {
 	const script, rounds = "return redis.call('publish', 'c', redis.call('incr', KEYS[1]))", 20
 	onTwoHosts(t, func(c *cluster.Cluster, one, two *respconn.Conn) {
 		c.Delay(1, 2, 3*time.Millisecond)
-		near, far := subscriberAt(c, 1), subscriberAt(c, 2)
+		near, far := clustertest.SubscriberAt(c, 1), clustertest.SubscriberAt(c, 2)
 		var writers sync.WaitGroup
 		for _, conn := range []*respconn.Conn{c.Client(1), c.Client(2)} {
 			writers.Go(func() {
@@ -83,18 +71,18 @@ func TestMessagesFollowTheirWrites(t *testing.T) {
 			})
 		}
 		for i := 1; i <= 2*rounds; i++ {
-			expectMessage(near, i)
+			clustertest.ExpectMessage(near, i)
 			if stored, _ := strconv.Atoi(two.Do("GET", "n")); stored < i {
 				c.T.Errorf("message %d has come before its write", i)
 			}
-			expectMessage(far, i)
+			clustertest.ExpectMessage(far, i)
 		}
 		writers.Wait()
 		for _, conn := range []*respconn.Conn{one, two} {
 			conn.Try("PUBLISH c 0", "MULTI", "INCR n", "PUBLISH c 1", "EXEC", "PUBLISH c 2")
 			for i := range 3 {
-				expectMessage(near, i)
-				expectMessage(far, i)
+				clustertest.ExpectMessage(near, i)
+				clustertest.ExpectMessage(far, i)
 			}
 		}
 	})
@@ -103,29 +91,29 @@ func TestMessagesFollowTheirWrites(t *testing.T) {
 //ci:race
 func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
-		subscriber := subscriberAt(c, 1)
+		subscriber := clustertest.SubscriberAt(c, 1)
 		c.Restart(2)
 		c.Kill(2)
 		time.Sleep(5 * time.Second)
 		c.Boot(2)
 		c.Client(2).Expect("#1", "PUBLISH", "c", "nothing was missed")
-		expectMessage(subscriber, "nothing was missed")
+		clustertest.ExpectMessage(subscriber, "nothing was missed")
 
-		before := subscriberAt(c, 2)
+		before := clustertest.SubscriberAt(c, 2)
 		one.Run("PUBLISH c first")
-		expectMessage(before, "first")
+		clustertest.ExpectMessage(before, "first")
 		c.Partition(1, 2)
 		time.Sleep(10 * time.Second)
 		expectDisconnected(before)
-		during := subscriberAt(c, 2)
+		during := clustertest.SubscriberAt(c, 2)
 		one.Expect("#0", "PUBLISH", "c", "lost")
 		c.Heal()
 		time.Sleep(20 * time.Second)
 		expectDisconnected(during)
 
-		last := subscriberAt(c, 2)
+		last := clustertest.SubscriberAt(c, 2)
 		one.Try("MULTI", "INCR n", "PUBLISH c held", "EXEC")
-		expectMessage(last, "held")
+		clustertest.ExpectMessage(last, "held")
 		c.Kill(1)
 		time.Sleep(5 * time.Second)
 		expectDisconnected(last)
@@ -147,16 +135,16 @@ func TestSubscriberDuringAFaultMissesNothingSilently(t *testing.T) {
 	t.Run("slow link", func(t *testing.T) {
 		onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
 			c.Delay(2, 1, 1500*time.Millisecond)
-			subscriber := subscriberAt(c, 2)
+			subscriber := clustertest.SubscriberAt(c, 2)
 			one.Expect("#1", "PUBLISH", "c", "first")
-			expectMessage(subscriber, "first")
+			clustertest.ExpectMessage(subscriber, "first")
 		})
 	})
 	t.Run("cut that the publisher has not noticed", func(t *testing.T) {
 		cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-			expectPrimary(c, 1)
+			clustertest.ExpectPrimary(c, 1)
 			c.Partition(2, 3)
-			subscriber := subscriberAt(c, 3)
+			subscriber := clustertest.SubscriberAt(c, 3)
 			c.Client(2).Run("PUBLISH c first")
 			c.Heal()
 			time.Sleep(10 * time.Second)
@@ -165,10 +153,10 @@ func TestSubscriberDuringAFaultMissesNothingSilently(t *testing.T) {
 	})
 	t.Run("restart behind a cut", func(t *testing.T) {
 		cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-			expectPrimary(c, 1)
+			clustertest.ExpectPrimary(c, 1)
 			c.Partition(2, 3)
 			time.Sleep(20 * time.Second)
-			subscriber := subscriberAt(c, 3)
+			subscriber := clustertest.SubscriberAt(c, 3)
 			c.Client(2).Run("PUBLISH c first")
 			c.Restart(2)
 			c.Heal()
@@ -182,7 +170,7 @@ func TestSubscriberDuringAFaultMissesNothingSilently(t *testing.T) {
 // before and never reconnects.
 func TestPartitionedHostLosesNoMessageSilently(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-		subscriber, publisher := subscriberAt(c, 1), c.Client(3)
+		subscriber, publisher := clustertest.SubscriberAt(c, 1), c.Client(3)
 		c.Isolate(3)
 		publisher.Run("PUBLISH c lost")
 		time.Sleep(5 * time.Second)
@@ -197,7 +185,7 @@ func TestPartitionedHostLosesNoMessageSilently(t *testing.T) {
 
 func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-		subscriber := subscriberAt(c, 2)
+		subscriber := clustertest.SubscriberAt(c, 2)
 		c.Client(3).Run("SUBSCRIBE other")
 		c.Isolate(3)
 		c.Client(1).Send("PUBLISH", "other", "waits")
@@ -207,7 +195,7 @@ func TestSilentHostHoldsUpOnlyItsOwnMessages(t *testing.T) {
 		if waited := time.Since(began); waited > 100*time.Millisecond {
 			c.T.Errorf("PUBLISH took %v, want at most 100ms", waited)
 		}
-		expectMessage(subscriber, "passes")
+		clustertest.ExpectMessage(subscriber, "passes")
 	})
 }
 
@@ -217,11 +205,11 @@ func TestSilentHostHoldsUpAReplicasMessagesBriefly(t *testing.T) {
 	for name, options := range map[string]cluster.Options{"follower": {Hosts: 3}, "light": {Hosts: 3, Light: 3}} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, options, func(c *cluster.Cluster) {
-				awaitLeases(c)
-				subscriberAt(c, 3)
+				clustertest.AwaitLeases(c)
+				clustertest.SubscriberAt(c, 3)
 				c.Isolate(3)
-				if _, took := timed(c.Client(2), "PUBLISH c waits"); took < replication.DefaultDownAfter || took > lightLease {
-					c.T.Errorf("PUBLISH took %v, want %v to %v", took, replication.DefaultDownAfter, lightLease)
+				if _, took := clustertest.Timed(c.Client(2), "PUBLISH c waits"); took < replication.DefaultDownAfter || took > clustertest.LightLease {
+					c.T.Errorf("PUBLISH took %v, want %v to %v", took, replication.DefaultDownAfter, clustertest.LightLease)
 				}
 			})
 		})
@@ -230,7 +218,7 @@ func TestSilentHostHoldsUpAReplicasMessagesBriefly(t *testing.T) {
 
 func TestHostThatDiesBehindACutLosesNoMessageSilently(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-		subscriber := subscriberAt(c, 3)
+		subscriber := clustertest.SubscriberAt(c, 3)
 		c.Partition(2, 3)
 		c.Client(2).Run("PUBLISH c lost")
 		c.Kill(2)
@@ -243,7 +231,7 @@ func TestHostThatDiesBehindACutLosesNoMessageSilently(t *testing.T) {
 //ci:race
 func TestLightHostThatFallsBehindClosesSubscribersOfNotifications(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3}, func(c *cluster.Cluster) {
-		awaitLeases(c)
+		clustertest.AwaitLeases(c)
 		one, subscriber := c.Client(1), c.Client(3)
 		one.Run("CONFIG SET notify-keyspace-events E$")
 		subscriber.Run("SUBSCRIBE __keyevent@0__:set")
@@ -264,24 +252,24 @@ func TestLightHostThatFallsBehindClosesSubscribersOfNotifications(t *testing.T) 
 
 func TestMessagesOutlastAResetOfTheLink(t *testing.T) {
 	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
-		subscriber := subscriberAt(c, 2)
+		subscriber := clustertest.SubscriberAt(c, 2)
 		c.Delay(2, 1, 10*time.Millisecond)
 		one.Send("PUBLISH", "c", "unacknowledged")
-		expectMessage(subscriber, "unacknowledged")
+		clustertest.ExpectMessage(subscriber, "unacknowledged")
 		c.Net.Cut(cluster.Addr(1), cluster.Addr(2))
 		one.Receive()
 		one.Run("PUBLISH c next")
-		expectMessage(subscriber, "next")
+		clustertest.ExpectMessage(subscriber, "next")
 		time.Sleep(5 * time.Second)
 		one.Expect("#1", "PUBLISH", "c", "last")
-		expectMessage(subscriber, "last")
+		clustertest.ExpectMessage(subscriber, "last")
 	})
 }
 
 func TestOutputBufferLimit(t *testing.T) {
 	onTwoHosts(t, func(c *cluster.Cluster, one, _ *respconn.Conn) {
 		one.Expect("OK", "CONFIG", "SET", "client-output-buffer-limit", "pubsub 6mb 1k 5")
-		subscriberAt(c, 1)
+		clustertest.SubscriberAt(c, 1)
 		one.Expect("#1", "PUBLISH", "c", strings.Repeat("x", 5<<20))
 		time.Sleep(4 * time.Second)
 		one.Expect("[c #1]", "PUBSUB", "NUMSUB", "c")
@@ -289,7 +277,7 @@ func TestOutputBufferLimit(t *testing.T) {
 		one.Expect("[c #0]", "PUBSUB", "NUMSUB", "c")
 
 		one.Expect("OK", "CONFIG", "SET", "client-output-buffer-limit", "pubsub 1k 0 0")
-		subscriber := subscriberAt(c, 1)
+		subscriber := clustertest.SubscriberAt(c, 1)
 		one.Expect("#1", "PUBLISH", "c", strings.Repeat("x", 1000))
 		expectDisconnected(subscriber)
 

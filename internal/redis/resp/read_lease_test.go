@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // Once the primary has acknowledged a write without the replica, a read on the replica waits for the partition to end.
@@ -26,7 +27,7 @@ func TestPartitionedReplicaAnswersNoStaleRead(t *testing.T) {
 				writer.Expect("OK", "SET", "k", "new")
 				time.Sleep(delay)
 				reader.Send("GET", "k")
-				settle()
+				clustertest.Settle()
 				c.Heal()
 				if got := reader.Receive(); got != "new" {
 					t.Errorf("GET on the partitioned replica = %q, want new", got)

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"lateral"
-
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -110,11 +110,11 @@ func TestPrimaryRefusesAReplyThatItsOriginCannotHold(t *testing.T) {
 			"LPOP list", "LPOP list 1", "LPOP list 2", "BLPOP list 0", "LMPOP 1 list LEFT", "LMOVE list other LEFT LEFT",
 			"SPOP set 100", "ZPOPMIN sorted 100", "HGETDEL hash FIELDS 1 f", "XREADGROUP GROUP g c STREAMS stream >",
 		} {
-			expectError(light, "OOM", strings.Fields(request)...)
+			clustertest.ExpectError(light, "OOM", strings.Fields(request)...)
 		}
-		expectError(light, "nothing was written", "EVAL", "redis.call('incr', 'runs') return redis.call('lpop', 'list')", "0")
+		clustertest.ExpectError(light, "nothing was written", "EVAL", "redis.call('incr', 'runs') return redis.call('lpop', 'list')", "0")
 		light.Run("MULTI", "INCR runs", "LPOP list")
-		expectError(light, "EXECABORT", "EXEC")
+		clustertest.ExpectError(light, "EXECABORT", "EXEC")
 
 		light.Send("BLPOP", "jobs", "0")
 		time.Sleep(time.Second) // virtual time
@@ -123,7 +123,7 @@ func TestPrimaryRefusesAReplyThatItsOriginCannotHold(t *testing.T) {
 			t.Errorf("blocked BLPOP = %.100q, want OOM", got)
 		}
 
-		dialogue(light, "STRLEN string -> #4194304", "TTL string -> #-1", "LLEN list -> #2", "SCARD set -> #100", "ZCARD sorted -> #100",
+		clustertest.Dialogue(light, "STRLEN string -> #4194304", "TTL string -> #-1", "LLEN list -> #2", "SCARD set -> #100", "ZCARD sorted -> #100",
 			"HLEN hash -> #1", "EXISTS other runs -> #0", "LLEN jobs -> #1", "XPENDING stream g - + 1 -> []", "RPOP list -> small")
 		expectValue(light, large[:2<<20], "GETRANGE", "string", "0", fmt.Sprint(2<<20-1))
 		expectValue(primary, large, "LPOP", "list")
@@ -140,7 +140,7 @@ func TestOriginSkipsAReplyThatDoesNotFit(t *testing.T) {
 		memory.lasts.Store(true)
 
 		for index := range 3 { // the reply arrives in one frame, in parts, or through a separate fetch
-			expectError(light, "OOM", "LINDEX", "jobs", fmt.Sprint(index))
+			clustertest.ExpectError(light, "OOM", "LINDEX", "jobs", fmt.Sprint(index))
 		}
 		fmt.Fprint(light, "LLEN jobs\r\nLINDEX jobs 1\r\nGET small\r\n")
 		if got := []string{light.Receive(), light.Receive(), light.Receive()}; got[0] != "#3" || !strings.HasPrefix(got[1], "-OOM") || got[2] != "s" {
@@ -173,8 +173,8 @@ func TestPrimarySkipsARequestThatDoesNotFit(t *testing.T) {
 			for range 16 * size {
 				client.Expect("QUEUED", "EXISTS", strings.Repeat("k", 64<<10))
 			}
-			expectError(client, "EXECABORT Transaction discarded because of: OOM", "EXEC")
-			expectError(client, "OOM", "SET", "k", mebibytes(size))
+			clustertest.ExpectError(client, "EXECABORT Transaction discarded because of: OOM", "EXEC")
+			clustertest.ExpectError(client, "OOM", "SET", "k", mebibytes(size))
 		}
 		client.Expect("#0", "EXISTS", "k", "runs")
 
@@ -209,7 +209,7 @@ func TestSustainedShortageIsRetriedSlowly(t *testing.T) {
 	var memory shortage
 	cluster.Run(t, memory.on(2, cluster.Options{}), func(c *cluster.Cluster) {
 		memory.lasts.Store(true)
-		dialogue(c.Client(2), "SETRANGE large 5000000 v -> #5000001")
+		clustertest.Dialogue(c.Client(2), "SETRANGE large 5000000 v -> #5000001")
 		for range 60 {
 			time.Sleep(time.Second) // virtual time
 			if state, st := stateOfHost(c, 1, 2), c.Nodes[2].Status().Order; state == cache.HostCurrent || st.Obstacle != cache.ObstacleRefused {
@@ -222,7 +222,7 @@ func TestSustainedShortageIsRetriedSlowly(t *testing.T) {
 		memory.lasts.Store(false)
 		awaitStateOfHost(c, 2, cache.HostCurrent)
 		c.Kill(1)
-		dialogue(c.Client(2), "STRLEN large -> #5000001")
+		clustertest.Dialogue(c.Client(2), "STRLEN large -> #5000001")
 	})
 }
 
@@ -277,7 +277,7 @@ func TestLeftOutReplicaRefusesWhatItCannotHold(t *testing.T) {
 				client.Run("FLUSHALL", "SELECT 0", "SET last 1")
 				c.Disks[2].SetFailure(nil)
 				awaitStateOfHost(c, 2, cache.HostCurrent)
-				dialogue(c.Client(2), "KEYS * -> [last]")
+				clustertest.Dialogue(c.Client(2), "KEYS * -> [last]")
 			})
 		})
 	}

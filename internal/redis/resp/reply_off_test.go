@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -23,7 +24,7 @@ func sendLines(conn *respconn.Conn, lines ...string) {
 var mutedLoad = slices.Repeat([]string{"INCR n", "MULTI", "INCR n", "EXEC", "GET n", "LPUSH n wrong", "INCR n"}, 100)
 
 func TestRepliesOffKeepsPipelining(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		for host := 2; host <= 3; host++ {
 			conn, began := c.Client(host), time.Now()
 			sendLines(conn, slices.Concat([]string{"SET n 0", "CLIENT REPLY OFF"}, mutedLoad,
@@ -31,7 +32,7 @@ func TestRepliesOffKeepsPipelining(t *testing.T) {
 			for _, want := range []string{"OK", "OK", "#302"} {
 				expectNext(conn, want)
 			}
-			if trips := time.Since(began) / roundTrip; trips > 20 {
+			if trips := time.Since(began) / clustertest.RoundTrip; trips > 20 {
 				t.Errorf("h%d needed %d round trips, want at most 20", host, trips)
 			}
 			expectQuiet(conn)

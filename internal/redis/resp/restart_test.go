@@ -18,6 +18,7 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -82,7 +83,7 @@ func TestRestartKeepsSessions(t *testing.T) {
 		sendRaw(skips, "ECHO unheard\r\n")
 		skips.Expect("PONG", "PING")
 		sendRaw(partial, "llo\r\n")
-		expectReplies(partial, "hello")
+		clustertest.ExpectReplies(partial, "hello")
 	})
 }
 
@@ -96,7 +97,7 @@ func TestRestartKeepsBlockedReads(t *testing.T) {
 		early, late, timed, reader, producer := c.Client(host), c.Client(host), c.Client(host), c.Client(host), c.Client(other)
 		producer.Run("XADD s 1-1 f old")
 		sendRaw(early, "INCR n\r\nBRPOP early 0\r\nINCR n\r\ndown n\r\nDECR n\r\n")
-		expectReplies(early, "#1")
+		clustertest.ExpectReplies(early, "#1")
 		late.Send("BLMOVE", "late", "taken", "LEFT", "LEFT", "0")
 		reader.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
 		timed.Send("BRPOP", "none", "30")
@@ -108,16 +109,16 @@ func TestRestartKeepsBlockedReads(t *testing.T) {
 		c.StopForRestart(host)
 		producer.Run("RPUSH early a b", "XADD s 2-1 f new")
 		c.Boot(host)
-		expectReplies(early, "[early b]", "#2", "#1")
+		clustertest.ExpectReplies(early, "[early b]", "#2", "#1")
 		if got := early.Receive(); !strings.HasPrefix(got, "-ERR unknown command") {
 			c.T.Errorf("DECR after it was renamed = %s, want an unknown command error", got)
 		}
-		expectReplies(early, "behind")
-		expectReplies(reader, "[[s [[2-1 [f new]]]]]")
+		clustertest.ExpectReplies(early, "behind")
+		clustertest.ExpectReplies(reader, "[[s [[2-1 [f new]]]]]")
 		producer.Run("RPUSH late c")
-		expectReplies(late, "c")
+		clustertest.ExpectReplies(late, "c")
 		producer.Expect("[a]", "LRANGE", "early", "0", "-1")
-		expectReplies(timed, "nil")
+		clustertest.ExpectReplies(timed, "nil")
 		if took := time.Since(began).Round(time.Second); took != 30*time.Second {
 			c.T.Errorf("BRPOP timed out after %v, want 30s", took)
 		}
@@ -140,7 +141,7 @@ func TestRestartKeepsRelayedReads(t *testing.T) {
 		c.StopForRestart(2)
 		one.Run("RPUSH jobs a")
 		startSlowly(c, 2)
-		expectReplies(worker, "[jobs a]")
+		clustertest.ExpectReplies(worker, "[jobs a]")
 		reader.Send("XREAD", "BLOCK", "0", "STREAMS", "s", "$")
 		letRequestsArrive()
 		expectRelays(c, 2)
@@ -148,7 +149,7 @@ func TestRestartKeepsRelayedReads(t *testing.T) {
 		c.StopForRestart(2)
 		one.Run("XADD s 2 f new")
 		c.Boot(2)
-		expectReplies(reader, "[[s [[2-0 [f new]]]]]")
+		clustertest.ExpectReplies(reader, "[[s [[2-0 [f new]]]]]")
 		reader.Expect("PONG", "PING")
 	})
 }
@@ -161,7 +162,7 @@ func TestRestartKeepsRequestsThatWait(t *testing.T) {
 			sendRaw(conn, "EXEC\r\nINCR n\r\n")
 			letRequestsArrive()
 			restartWithClients(c, 1)
-			expectReplies(conn, "[#1]", "#2")
+			clustertest.ExpectReplies(conn, "[#1]", "#2")
 		})
 	})
 	t.Run("loading", func(t *testing.T) {
@@ -176,7 +177,7 @@ func TestRestartKeepsRequestsThatWait(t *testing.T) {
 			c.StopForRestart(3)
 			c.Heal()
 			c.Boot(3)
-			expectReplies(conn, "[#1]", "#2")
+			clustertest.ExpectReplies(conn, "[#1]", "#2")
 		})
 	})
 }
@@ -199,7 +200,7 @@ func TestRestartLetsWaitFinish(t *testing.T) {
 		if waited < 600*time.Millisecond {
 			t.Errorf("WAIT returned after %v, want at least 600ms", waited)
 		}
-		expectReplies(endless, "#1")
+		clustertest.ExpectReplies(endless, "#1")
 		endless.Expect("PONG", "PING")
 	})
 }
@@ -317,8 +318,8 @@ func TestRestartClearsClientCaches(t *testing.T) {
 		receiver.Run("SUBSCRIBE __redis__:invalidate")
 		const flush, redirectedFlush = ">invalidate nil<", "[message __redis__:invalidate nil]"
 		c.StopForRestart(host)
-		expectReplies(conn, flush) // the cache is flushed at shutdown, because a stopped host cannot send invalidations
-		expectReplies(receiver, redirectedFlush)
+		clustertest.ExpectReplies(conn, flush) // the cache is flushed at shutdown, because a stopped host cannot send invalidations
+		clustertest.ExpectReplies(receiver, redirectedFlush)
 		c.Boot(host)
 		conn.Send("GET", "k")
 		skipping := func(conn *respconn.Conn, skipped string) string {
@@ -363,8 +364,8 @@ func TestRestartClosesSubscribersThatMissedMessages(t *testing.T) {
 			expectExpelled(conn)
 		}
 		publisher.Expect("#2", "PUBLISH", "c", "after")
-		expectReplies(quiet, "[message c before]", "[message c after]")
-		expectReplies(quietPattern, "[pmessage c* c before]", "[pmessage c* c after]")
+		clustertest.ExpectReplies(quiet, "[message c before]", "[message c after]")
+		clustertest.ExpectReplies(quietPattern, "[pmessage c* c before]", "[pmessage c* c after]")
 	})
 }
 
@@ -448,7 +449,7 @@ func TestRestartOfSockets(t *testing.T) {
 		if slow.Receive() != value {
 			t.Fatalf("GET %d did not return the stored value", i)
 		}
-		expectReplies(slow, fmt.Sprint("#", i+1))
+		clustertest.ExpectReplies(slow, fmt.Sprint("#", i+1))
 	}
 	idle.Expect("[one]", "LRANGE", "jobs", "0", "-1")
 

@@ -18,6 +18,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 func securityOf(c *cluster.Cluster, host int) cache.Security {
@@ -89,7 +90,7 @@ func countOn(c *cluster.Cluster, hosts ...int) (stop func()) {
 
 func TestRotationUnderLoadWithAHostOff(t *testing.T) {
 	for _, hosts := range []int{2, 3} {
-		cluster.Run(t, withSettings(hosts, nil), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.WithSettings(hosts, nil), func(c *cluster.Cluster) {
 			old, off, all := securityOf(c, 1).Secrets[0], hosts, cluster.UpTo(hosts)
 			c.Stop(off)
 			stop := countOn(c, c.Running()...)
@@ -138,7 +139,7 @@ func TestRotationOfAPair(t *testing.T) {
 }
 
 func TestRotationsThatBeginAtOnce(t *testing.T) {
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 		old := securityOf(c, 1).Secrets[0]
 		for host := 1; host <= 3; host++ {
 			rotateOn(c, host)
@@ -167,7 +168,7 @@ func TestRotationReachesTheWitnessAndNoRemovedHost(t *testing.T) {
 }
 
 func TestRotationWaitsForAFailingDisk(t *testing.T) {
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 		old := securityOf(c, 1).Secrets[0]
 		c.Disks[3].SetFailure(syscall.EIO)
 		rotateOn(c, 2)
@@ -180,7 +181,7 @@ func TestRotationWaitsForAFailingDisk(t *testing.T) {
 }
 
 func TestRotationEndsWhenTheMissingHostIsRemoved(t *testing.T) {
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 		old := securityOf(c, 1).Secrets[0]
 		rotateOn(c, 1)
 		c.Kill(1) // kill the primary before any host has responded
@@ -210,7 +211,7 @@ func TestRotationSendsNoSecretWhereALinkMayBePlain(t *testing.T) {
 
 // A host that is removed during a pending rotation already has that rotation's secret, so the secret is replaced again.
 func TestExclusionReplacesAPendingRotation(t *testing.T) {
-	cluster.Run(t, withSettings(5, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(5, nil), func(c *cluster.Cluster) {
 		c.Stop(5)
 		rotateOn(c, 1)
 		time.Sleep(time.Second)
@@ -264,7 +265,7 @@ func TestStoppedLightHostIsARisk(t *testing.T) {
 func TestRotationSparesTheHostsThatATakeoverRemoved(t *testing.T) {
 	for name, beginsFirst := range map[string]bool{"pending": true, "new": false} {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 				old := securityOf(c, 2).Secrets[0]
 				c.Kill(1)
 				c.Kill(3)
@@ -272,7 +273,7 @@ func TestRotationSparesTheHostsThatATakeoverRemoved(t *testing.T) {
 					rotateOn(c, 2)
 				}
 				time.Sleep(5 * time.Second)
-				takeOver(c, 2)
+				clustertest.TakeOver(c, 2)
 				if err := node.OfNode(c.Nodes[2].Node).Rotate(c.T.Context(), "h1"); err == nil || !strings.Contains(err.Error(), "second cluster") {
 					t.Errorf("Rotate after the takeover = %v, want a refusal", err)
 				}
@@ -294,7 +295,7 @@ func TestRotationSparesTheHostsThatATakeoverRemoved(t *testing.T) {
 
 // A host that was removed while it was down must not be told to take over, which would leave two clusters.
 func TestLockedOutHostIsNotAdvisedToTakeOver(t *testing.T) {
-	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		c.Kill(2)
 		time.Sleep(5 * time.Second)
 		if _, err := c.Nodes[1].RemoveHost(c.T.Context(), "h2"); err != nil {
@@ -314,7 +315,7 @@ func TestLockedOutHostIsNotAdvisedToTakeOver(t *testing.T) {
 // A rotation closes no link between the hosts that get the new secret. Writes with Acks=linked would not wait for a
 // peer that is reconnecting.
 func TestRotationKeepsTheLinks(t *testing.T) {
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 		connections := func() (list []string) {
 			for _, l := range c.Nodes[1].Status().Endpoints[0].Links {
 				list = append(list, fmt.Sprint(l.PeerID, l.Since))

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"lateral/internal/testutil/clustertest"
 )
 
 // Pipelined writes to one key, which the server may apply in place, give the same replies and
@@ -89,5 +91,5 @@ func TestBlockedReadSeesEachWriteOfASeries(t *testing.T) {
 	reader.Send("XREAD", "BLOCK", "0", "STREAMS", "x", "$")
 	awaitBlocked(writer, 1)
 	io.WriteString(writer, "XADD x MAXLEN 1 2-1 f v\r\nXADD x MAXLEN 1 3-1 f v\r\n")
-	expectReplies(reader, "[[x [[2-1 [f v]]]]]")
+	clustertest.ExpectReplies(reader, "[[x [[2-1 [f v]]]]]")
 }

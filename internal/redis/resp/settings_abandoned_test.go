@@ -13,14 +13,15 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
 // withWitness runs a test on the typical cluster: the primary 1, the replica 2 and the witness 3.
 func withWitness(t *testing.T, test func(c *cluster.Cluster)) {
-	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
-		expectPrimary(c, 1)
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+		clustertest.ExpectPrimary(c, 1)
 		test(c)
 	})
 }
@@ -132,7 +133,7 @@ func TestOneFaultyDiskDoesNotStopLibraries(t *testing.T) {
 // New code that no host with keys can store is refused, because a restart would lose it. An
 // application with unchanged code still starts.
 func TestLibraryNeedsOneDisk(t *testing.T) {
-	for _, o := range []cluster.Options{{Hosts: 1}, withSettings(3, map[int]string{3: "Witness=true"})} {
+	for _, o := range []cluster.Options{{Hosts: 1}, clustertest.WithSettings(3, map[int]string{3: "Witness=true"})} {
 		cluster.Run(t, o, func(c *cluster.Cluster) {
 			hosts := cluster.UpTo(min(o.Hosts, 2))
 			c.Client(1).Expect("app", loadVersion(1)...)

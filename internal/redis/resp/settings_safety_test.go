@@ -11,13 +11,12 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 )
 
 // These tests check that settings, users and libraries are as safe as keys.
-
-func pairWithWitness() cluster.Options { return withSettings(3, map[int]string{3: "Witness=true"}) }
 
 const newTimeout = "[timeout 77]"
 
@@ -39,7 +38,7 @@ func TestSeenChangeSurvivesTheLossOfItsHost(t *testing.T) {
 	for _, host := range []int{1, 2} {
 		for _, cutsPower := range []bool{false, true} {
 			t.Run(fmt.Sprintf("host %d, power failure of all %t", host, cutsPower), func(t *testing.T) {
-				cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+				cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 					other := 3 - host
 					c.Delay(host, other, 20*time.Millisecond)
 					c.Delay(host, 3, 20*time.Millisecond)
@@ -53,7 +52,7 @@ func TestSeenChangeSurvivesTheLossOfItsHost(t *testing.T) {
 						c.Start(other)
 						time.Sleep(time.Minute)
 					}
-					dialogue(c.Client(other), "SET k v -> OK", "CONFIG GET timeout -> "+newTimeout)
+					clustertest.Dialogue(c.Client(other), "SET k v -> OK", "CONFIG GET timeout -> "+newTimeout)
 				})
 			})
 		}
@@ -64,7 +63,7 @@ func TestSeenChangeSurvivesTheLossOfItsHost(t *testing.T) {
 func TestSeenChangeOfATransactionSurvives(t *testing.T) {
 	for host := 1; host <= 2; host++ {
 		for _, other := range []string{"PING", "SET k v"} { // with a write, a replica sends the transaction to the primary
-			cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 				c.Delay(host, 3-host, 20*time.Millisecond)
 				c.Delay(host, 3, 20*time.Millisecond)
 				changer := c.Client(host)
@@ -73,7 +72,7 @@ func TestSeenChangeOfATransactionSurvives(t *testing.T) {
 				awaitTimeoutOn(c, host)
 				c.Isolate(host)
 				c.PowerFail(host)
-				dialogue(c.Client(3-host), "SET k v -> OK", "CONFIG GET timeout -> "+newTimeout, "ACL USERS -> [app default]")
+				clustertest.Dialogue(c.Client(3-host), "SET k v -> OK", "CONFIG GET timeout -> "+newTimeout, "ACL USERS -> [app default]")
 			})
 		}
 	}
@@ -82,16 +81,16 @@ func TestSeenChangeOfATransactionSurvives(t *testing.T) {
 // The commands of a transaction build on each other's changes, although those are not in force yet.
 func TestTransactionSeesItsOwnSettings(t *testing.T) {
 	for host := 1; host <= 2; host++ {
-		cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 			conn := c.Client(host)
 			conn.Run("ACL SETUSER old on", "MULTI", "SET k v", "CONFIG SET timeout 5", "CONFIG SET timeout 77 acl-pubsub-default allchannels",
 				"CONFIG GET timeout", "ACL SETUSER app on", "ACL SETUSER app +publish", "ACL DRYRUN app PUBLISH news x",
 				"ACL DELUSER old", "ACL DELUSER old", "ACL USERS")
 			conn.Expect("QUEUED", "CONFIG", "SET", "client-output-buffer-limit", "normal 1000000 0 0")
 			conn.Expect("QUEUED", "CONFIG", "SET", "client-output-buffer-limit", "pubsub 2000000 0 0")
-			dialogue(conn, "EXEC -> [OK OK OK [timeout 77] OK OK OK #1 #0 [app default] OK OK]")
+			clustertest.Dialogue(conn, "EXEC -> [OK OK OK [timeout 77] OK OK OK #1 #0 [app default] OK OK]")
 			for reader := 1; reader <= 2; reader++ {
-				dialogue(c.Client(reader), "CONFIG GET timeout -> "+newTimeout, "ACL DRYRUN app PUBLISH news x -> OK", "ACL USERS -> [app default]")
+				clustertest.Dialogue(c.Client(reader), "CONFIG GET timeout -> "+newTimeout, "ACL DRYRUN app PUBLISH news x -> OK", "ACL USERS -> [app default]")
 				got := c.Client(reader).Words("CONFIG GET client-output-buffer-limit")
 				if !strings.Contains(got, "normal 1000000 0 0") || !strings.Contains(got, "pubsub 2000000 0 0") {
 					t.Errorf("client-output-buffer-limit on host %d = %s, want both changes", reader, got)
@@ -102,10 +101,10 @@ func TestTransactionSeesItsOwnSettings(t *testing.T) {
 }
 
 func TestLoginInATransactionFollowsLaterChanges(t *testing.T) {
-	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 		operator, conn := c.Client(1), c.Client(2)
 		conn.Run("MULTI", "ACL DELUSER app", "ACL SETUSER app on >pw +@all ~*", "CLIENT KILL USER app SKIPME no", "AUTH app pw", "ACL SETUSER app resetpass >new")
-		dialogue(conn, "EXEC -> [#0 OK #0 OK OK]", "ACL WHOAMI -> app")
+		clustertest.Dialogue(conn, "EXEC -> [#0 OK #0 OK OK]", "ACL WHOAMI -> app")
 		operator.Run("ACL SETUSER app -get")
 		if got := conn.Words("GET k"); !strings.HasPrefix(got, "-NOPERM") {
 			t.Errorf("GET after the user has lost that command = %s, want NOPERM", got)
@@ -121,7 +120,7 @@ func TestTransactionLocksAUserOut(t *testing.T) {
 		{"CLIENT KILL USER app", "ACL SETUSER app off"},
 		{"ACL DELUSER app", "ACL SETUSER app on >new +@all ~*"},
 	}
-	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 		c.Delay(1, 2, 20*time.Millisecond)
 		c.Delay(2, 1, 20*time.Millisecond)
 		for host := 1; host <= 2; host++ {
@@ -154,7 +153,7 @@ func TestTransactionLocksAUserOut(t *testing.T) {
 
 func TestChangeHasNoEffectUntilItIsStored(t *testing.T) {
 	for changing := 1; changing <= 2; changing++ {
-		cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 			time.Sleep(5 * time.Second) // otherwise the change would wait for the writes of the start
 			for host := 1; host <= 3; host++ {
 				c.Disks[host].Hang()
@@ -163,7 +162,7 @@ func TestChangeHasNoEffectUntilItIsStored(t *testing.T) {
 			changer.Send("CONFIG", "SET", "timeout", "77")
 			time.Sleep(5 * time.Second)
 			for host := 1; host <= 2; host++ {
-				dialogue(c.Client(host), "CONFIG GET timeout -> [timeout 0]")
+				clustertest.Dialogue(c.Client(host), "CONFIG GET timeout -> [timeout 0]")
 			}
 			for host := 1; host <= 3; host++ {
 				c.Disks[host].Repair()
@@ -201,7 +200,7 @@ func TestChangeThatNoDiskStoresIsRefused(t *testing.T) {
 		c.Disks[2].Repair()
 		time.Sleep(5 * time.Second)
 		for host := 1; host <= 2; host++ {
-			dialogue(c.Client(host), "CONFIG GET timeout -> [timeout 0]")
+			clustertest.Dialogue(c.Client(host), "CONFIG GET timeout -> [timeout 0]")
 		}
 	})
 }
@@ -213,7 +212,7 @@ func TestTransactionThatNoDiskStoresIsRefused(t *testing.T) {
 		{"FUNCTION", "LOAD", versionedLibrary(1)}, {"FUNCTION", "FLUSH"},
 	}
 	for host := 1; host <= 2; host++ {
-		cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 			c.Client(1).Run("ACL SETUSER app on")
 			for disk := 1; disk <= 3; disk++ {
 				c.Disks[disk].SetCapacity(1)
@@ -234,9 +233,9 @@ func TestTransactionThatNoDiskStoresIsRefused(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 			for reader := 1; reader <= 2; reader++ {
-				dialogue(c.Client(reader), "ACL USERS -> [app default]", "CONFIG GET timeout -> [timeout 0]", "FUNCTION LIST -> []")
+				clustertest.Dialogue(c.Client(reader), "ACL USERS -> [app default]", "CONFIG GET timeout -> [timeout 0]", "FUNCTION LIST -> []")
 			}
-			dialogue(conn, "MULTI -> OK", "CONFIG SET timeout 77 -> QUEUED", "EXEC -> [OK]")
+			clustertest.Dialogue(conn, "MULTI -> OK", "CONFIG SET timeout 77 -> QUEUED", "EXEC -> [OK]")
 		})
 	}
 }
@@ -246,15 +245,15 @@ func TestOneBadDiskFailsNoChange(t *testing.T) {
 	for _, fault := range []string{"full", "hung"} {
 		for bad := 1; bad <= 3; bad++ {
 			t.Run(fmt.Sprintf("disk %d is %s", bad, fault), func(t *testing.T) {
-				cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+				cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 					if fault == "full" {
 						c.Disks[bad].SetCapacity(1)
 					} else {
 						c.Disks[bad].Hang()
 					}
-					dialogue(c.Client(1), "ACL SETUSER one on -> OK", "MULTI -> OK", "ACL SETUSER two on -> QUEUED", "EXEC -> [OK]")
-					dialogue(c.Client(2), "ACL DELUSER one -> #1", "CONFIG SET timeout 77 -> OK")
-					dialogue(c.Client(1), "CONFIG GET timeout -> "+newTimeout)
+					clustertest.Dialogue(c.Client(1), "ACL SETUSER one on -> OK", "MULTI -> OK", "ACL SETUSER two on -> QUEUED", "EXEC -> [OK]")
+					clustertest.Dialogue(c.Client(2), "ACL DELUSER one -> #1", "CONFIG SET timeout 77 -> OK")
+					clustertest.Dialogue(c.Client(1), "CONFIG GET timeout -> "+newTimeout)
 					c.PowerFail(1, 2, 3)
 					c.Disks[bad].Repair()
 					c.Start(3)
@@ -262,7 +261,7 @@ func TestOneBadDiskFailsNoChange(t *testing.T) {
 					c.Boot(2)
 					for host := 1; host <= 2; host++ {
 						c.AwaitReady(host)
-						dialogue(c.Client(host), "ACL USERS -> [default two]", "CONFIG GET timeout -> "+newTimeout)
+						clustertest.Dialogue(c.Client(host), "ACL USERS -> [default two]", "CONFIG GET timeout -> "+newTimeout)
 					}
 				})
 			})
@@ -274,11 +273,11 @@ func TestExecWaitsUntilItsSettingsAreStored(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Disks[1].SetDelay(50 * time.Millisecond)
 		c.Disks[2].SetDelay(50 * time.Millisecond)
-		dialogue(c.Client(1), "MULTI -> OK", "CONFIG SET timeout 77 -> QUEUED", "EXEC -> [OK]")
+		clustertest.Dialogue(c.Client(1), "MULTI -> OK", "CONFIG SET timeout 77 -> QUEUED", "EXEC -> [OK]")
 		c.PowerFail(1, 2)
 		c.Start(1)
 		c.Boot(2)
-		dialogue(c.Client(2), "CONFIG GET timeout -> "+newTimeout)
+		clustertest.Dialogue(c.Client(2), "CONFIG GET timeout -> "+newTimeout)
 	})
 }
 
@@ -286,11 +285,11 @@ func TestExecWaitsUntilItsSettingsAreStored(t *testing.T) {
 func TestDismissedHostsGiveUpTheirSettings(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		t.Run(fmt.Sprint("restarts ", restarts), func(t *testing.T) {
-			cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 				c.Client(1).Run("ACL SETUSER intern on >pw", "CONFIG SET timeout 77", "SET k v")
 				c.Isolate(2)
 				time.Sleep(3 * time.Second)
-				takeOver(c, 2)
+				clustertest.TakeOver(c, 2)
 				c.Client(2).Run("ACL DELUSER intern")
 				c.Client(2).Expect("app", "FUNCTION", "LOAD", versionedLibrary(1))
 				c.Client(1).Run("ACL SETUSER intern +ping", "ACL SETUSER stranger on", "CONFIG SET appendfsync everysec timeout 5")
@@ -310,11 +309,11 @@ func TestDismissedHostsGiveUpTheirSettings(t *testing.T) {
 				})
 				for host := 1; host <= 2; host++ {
 					c.AwaitReady(host)
-					dialogue(c.Client(host), "ACL USERS -> [default]", "FCALL version 0 -> #1",
+					clustertest.Dialogue(c.Client(host), "ACL USERS -> [default]", "FCALL version 0 -> #1",
 						"CONFIG GET timeout -> "+newTimeout, "CONFIG GET appendfsync -> [appendfsync always]")
 				}
-				dialogue(c.Client(1), "CONFIG SET timeout 9 -> OK")
-				dialogue(c.Client(2), "CONFIG GET timeout -> [timeout 9]")
+				clustertest.Dialogue(c.Client(1), "CONFIG SET timeout 9 -> OK")
+				clustertest.Dialogue(c.Client(2), "CONFIG GET timeout -> [timeout 9]")
 			})
 		})
 	}
@@ -327,13 +326,13 @@ func TestSeparatedClustersKeepTheirSettings(t *testing.T) {
 		c.Partition(1, 2)
 		time.Sleep(5 * time.Second)
 		for host := 1; host <= 2; host++ {
-			takeOver(c, host)
+			clustertest.TakeOver(c, host)
 			c.Client(host).Run(fmt.Sprint("CONFIG SET timeout 10", host))
 		}
 		c.Heal()
 		time.Sleep(30 * time.Second)
 		for host := 1; host <= 2; host++ {
-			dialogue(c.Client(host), fmt.Sprintf("CONFIG GET timeout -> [timeout 10%d]", host))
+			clustertest.Dialogue(c.Client(host), fmt.Sprintf("CONFIG GET timeout -> [timeout 10%d]", host))
 		}
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/setting"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/respclient"
 )
@@ -141,7 +142,7 @@ func TestPasswordOfOneHostProtectsAllHosts(t *testing.T) {
 			c.T.Helper()
 			time.Sleep(time.Second)
 			for _, host := range c.Running() {
-				dialogue(c.Client(host), "GET k -> -NOAUTH", "AUTH "+want+" -> OK", "SET k v -> OK")
+				clustertest.Dialogue(c.Client(host), "GET k -> -NOAUTH", "AUTH "+want+" -> OK", "SET k v -> OK")
 			}
 		}
 		expectPassword("own")
@@ -161,7 +162,7 @@ func TestPasswordOfOneHostProtectsAllHosts(t *testing.T) {
 			c.T.Fatal(err)
 		}
 		anonymous := c.Client(2)
-		dialogue(anonymous, "GET k -> v")
+		clustertest.Dialogue(anonymous, "GET k -> v")
 		password = "again"
 		c.Restart(1)
 		expectPassword("again")

@@ -11,11 +11,12 @@ import (
 
 	"lateral/internal/app/node"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
 func TestReadsContinueWhileAllDisksStall(t *testing.T) {
-	clusters := map[string]cluster.Options{"pair": {}, "witness": pairWithWitness(), "three": {Hosts: 3}}
+	clusters := map[string]cluster.Options{"pair": {}, "witness": clustertest.PairWithWitness(), "three": {Hosts: 3}}
 	for name, options := range clusters {
 		for _, order := range [][]int{{1, 2, 3}, {3, 2, 1}, {2, 1}} {
 			if name == "three" && len(order) == 2 {
@@ -43,7 +44,7 @@ func TestReadsContinueWhenDisksStallOneAfterAnother(t *testing.T) {
 	for _, order := range [][]int{{3, 2, 1}, {1, 2}, {2, 1}, {3, 1, 2}} {
 		for _, gap := range append(gaps, time.Second, 2*time.Second) {
 			t.Run(fmt.Sprintf("disks %v, gap %v", order, gap), func(t *testing.T) {
-				cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) { stallDisksApart(c, order, gap) })
+				cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) { stallDisksApart(c, order, gap) })
 			})
 		}
 	}
@@ -83,7 +84,7 @@ func stallDisksApart(c *cluster.Cluster, order []int, gap time.Duration) {
 		}
 	}
 	for host := 1; host <= 2; host++ {
-		dialogue(c.Client(host), "MGET a b c -> [1 1 1]")
+		clustertest.Dialogue(c.Client(host), "MGET a b c -> [1 1 1]")
 	}
 }
 
@@ -109,11 +110,11 @@ func stallAllDisks(c *cluster.Cluster, order []int, seconds, spared int) {
 			if !node.OfNode(c.Nodes[host].Node).Replicator().Reads.HasLease() {
 				c.T.Fatalf("host %d has lost its lease", host)
 			}
-			dialogue(c.Client(host), "GET old -> value")
+			clustertest.Dialogue(c.Client(host), "GET old -> value")
 		}
 	}
 	for host := 1; host <= 2; host++ {
-		if reportsCode(c, host, "host-slow") {
+		if clustertest.ReportsCode(c, host, "host-slow") {
 			c.T.Errorf("host %d reports a slow host, although all disks stall alike", host)
 		}
 	}
@@ -138,7 +139,7 @@ func stallAllDisks(c *cluster.Cluster, order []int, seconds, spared int) {
 
 // A host whose disk hangs in the middle of storing a setting still replaces a broken link, and forwards commands over it.
 func TestHangingDiskDoesNotKeepALinkDown(t *testing.T) {
-	cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 		primary := c.AwaitPrimary()
 		replica := 3 - primary
 		c.Disks[replica].Hang()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -22,7 +23,7 @@ func TestSwapDBExchangesAllKeysDurably(t *testing.T) {
 		}
 		var before []string
 		for i, n := range []string{"0", "1"} {
-			conn, long := inDatabase(c, 2, n), strings.Repeat(n, 9000)
+			conn, long := clustertest.InDatabase(c, 2, n), strings.Repeat(n, 9000)
 			conn.Run("SET short "+n+" EX 90"+n, "SET long "+long, "RPUSH list "+long+" "+n, "HSET hash f "+n, "HEXPIRE hash 90"+n+" FIELDS 1 f",
 				"XADD stream 1 f "+long, "XGROUP CREATE stream g"+n+" 0", "XREADGROUP GROUP g"+n+" c STREAMS stream >",
 				"SADD only"+n+" "+long, []string{"SET mixed v", "ZADD mixed 1 m"}[i])
@@ -30,7 +31,7 @@ func TestSwapDBExchangesAllKeysDurably(t *testing.T) {
 		}
 		expectSwapped := func(when string) {
 			for _, host := range c.Running() {
-				if describe(inDatabase(c, host, "0")) != before[1] || describe(inDatabase(c, host, "1")) != before[0] {
+				if describe(clustertest.InDatabase(c, host, "0")) != before[1] || describe(clustertest.InDatabase(c, host, "1")) != before[0] {
 					t.Errorf("%s, the databases of host %d are not swapped", when, host)
 				}
 			}
@@ -48,8 +49,8 @@ func TestSwapDBExchangesAllKeysDurably(t *testing.T) {
 }
 
 func TestSwapDBReachesWaitingClients(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
-		writer := inDatabase(c, 2, "1")
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
+		writer := clustertest.InDatabase(c, 2, "1")
 		writer.Run("CONFIG SET notify-keyspace-events EAn")
 		for _, host := range c.Running() {
 			writer.Run("FLUSHALL", "SET k v", "RPUSH jobs a")
@@ -58,7 +59,7 @@ func TestSwapDBReachesWaitingClients(t *testing.T) {
 			bystander.Run("WATCH none", "MULTI", "PING")
 			cacher.Run("HELLO 3", "CLIENT TRACKING ON", "GET k")
 			worker.Send("BLPOP", "jobs", "0")
-			settle()
+			clustertest.Settle()
 			subscriber.Run("PSUBSCRIBE __keyevent@*")
 			writer.Run("SWAPDB 0 1")
 			watcher.Expect("nil", "EXEC")

@@ -19,6 +19,7 @@ import (
 
 	"lateral/internal/redis/wire"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -112,8 +113,8 @@ func expectCounts(t *testing.T, want map[string]int, hosts ...*respconn.Conn) {
 
 // withThreeRoles runs a test on a primary (1), a replica (2) and a light host (3).
 func withThreeRoles(t *testing.T, test func(c *cluster.Cluster)) {
-	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3, ConfigureServer: allowNaps}, func(c *cluster.Cluster) {
-		awaitLeases(c)
+	cluster.Run(t, cluster.Options{Hosts: 3, Light: 3, ConfigureServer: clustertest.AllowNaps}, func(c *cluster.Cluster) {
+		clustertest.AwaitLeases(c)
 		// A slow script in the middle of a forwarded pipeline is stopped after its first nap of 10 ms, and
 		// sent again. The threshold is above that wait.
 		c.Client(1).Run("CONFIG SET latency-monitor-threshold 15")
@@ -218,16 +219,16 @@ func TestFailoverCountsEachCommandOnce(t *testing.T) {
 
 // A deposed primary sends its clients' undone requests to the new primary, so they run twice.
 func TestUndoneCommandsCountOnce(t *testing.T) {
-	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-		afterStartup()
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+		clustertest.AfterStartup()
 		one, two, client := c.Client(1), c.Client(2), c.Client(1)
 		one.Run("SET text v", "CONFIG RESETSTAT")
 		two.Run("CONFIG RESETSTAT")
-		silence(c, 1, func() {
+		clustertest.Silence(c, 1, func() {
 			io.WriteString(client, "INCR n\r\nMULTI\r\nINCR n\r\nLPOP text\r\nEXEC\r\n")
 			two.Run("SET n 10")
 		})
-		expectReplies(client, "#11", "OK", "QUEUED", "QUEUED")
+		clustertest.ExpectReplies(client, "#11", "OK", "QUEUED", "QUEUED")
 		client.Receive()
 		expectCounts(t, map[string]int{"set": 1, "incr": 2, "multi": 1, "exec": 1, "lpop": 1, "lpop failed": 1, "WRONGTYPE": 1}, one, two)
 		expectMatch(one, `calls #2 `, "LATENCY HISTOGRAM incr")
@@ -242,7 +243,7 @@ func TestHandedBackCommandsCountOnce(t *testing.T) {
 		crossing = "redis.call('incr', KEYS[1]) redis.call('select', 2) return redis.call('append', 'local', 'x')"
 	)
 	evalsha := fmt.Sprintf("EVALSHA %x 1 n", sha1.Sum([]byte(incr)))
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		conn := c.Client(2)
 		conn.Run("CONFIG SET slowlog-log-slower-than 0")
 		conn.Do("SCRIPT", "LOAD", incr)

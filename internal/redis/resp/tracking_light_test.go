@@ -10,32 +10,19 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
 func lightTracker(c *cluster.Cluster, host int, options string) *respconn.Conn {
 	conn := c.Client(host)
 	conn.Run("HELLO 3", "CLIENT TRACKING ON"+options)
-	awaitLeases(c)
+	clustertest.AwaitLeases(c)
 	return conn
 }
 
-// expectWakings reads a client's pending invalidations and checks their number.
-func expectWakings(conn *respconn.Conn, want int, after string) {
-	conn.T.Helper()
-	time.Sleep(300 * time.Millisecond)
-	conn.Send("ECHO", "end")
-	got := 0
-	for reply := conn.Receive(); reply != "end"; reply = conn.Receive() {
-		got += strings.Count(reply, "invalidate")
-	}
-	if got != want {
-		conn.T.Errorf("%d invalidations after %s, want %d", got, after, want)
-	}
-}
-
 func TestLightHostInvalidatesOnlyWhatChanges(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		writer, reader := c.Client(2), lightTracker(c, 3, "")
 		for _, read := range []string{"STRLEN k", "MULTI|STRLEN k|EXEC", "SELECT 1|MULTI|SELECT 0|STRLEN k|EXEC", `EVAL "return redis.call('STRLEN', 'k')" 0`,
 			`EVAL_RO "return redis.call('STRLEN', KEYS[1])" 1 k`} {
@@ -45,19 +32,19 @@ func TestLightHostInvalidatesOnlyWhatChanges(t *testing.T) {
 					c.Client(3).Run("STRLEN k")
 					reader.Try(strings.Split(read, "|")...)
 					writer.Run("SET k other NX", "SET unrelated v")
-					expectWakings(reader, 0, read)
+					clustertest.ExpectWakings(reader, 0, read)
 					writer.Run(change)
 					if change == "PING" {
 						time.Sleep(2 * time.Second)
 					}
-					expectWakings(reader, 1, read+" and "+change)
+					clustertest.ExpectWakings(reader, 1, read+" and "+change)
 				}
 			}
 		}
 		reader.Run("GET k")
 		c.Isolate(3)
 		time.Sleep(2400 * time.Millisecond) // until the silent link is closed
-		expectWakings(reader, 1, "the loss of the primary")
+		clustertest.ExpectWakings(reader, 1, "the loss of the primary")
 	})
 }
 
@@ -66,35 +53,35 @@ func TestLightHostInvalidatesOnlyWhatChanges(t *testing.T) {
 // writes.
 func TestLocksSleepOnLightHosts(t *testing.T) {
 	const script = "redis.call(unpack(ARGV)) return redis.call('GET', KEYS[1])"
-	withLights(t, 2, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
 		holder, waiter := lightTracker(c, 3, " NOLOOP"), lightTracker(c, 4, " NOLOOP")
 		holder.Expect("first", "EVAL", script, "1", "lock", "SET", "lock", "first", "NX")
 		waiter.Expect("first", "EVAL", script, "1", "lock", "SET", "lock", "second", "NX")
-		expectWakings(waiter, 0, "its own attempt")
+		clustertest.ExpectWakings(waiter, 0, "its own attempt")
 		holder.Expect("first", "EVAL", script, "1", "lock", "EXPIRE", "lock", "60")
 		holder.Try("MULTI", "EXPIRE lock 70", "GET lock", "EXEC")
-		expectWakings(holder, 0, "its own renewals")
-		expectWakings(waiter, 1, "the holder's renewals")
+		clustertest.ExpectWakings(holder, 0, "its own renewals")
+		clustertest.ExpectWakings(waiter, 1, "the holder's renewals")
 		c.Client(1).Run("DEL lock")
-		expectWakings(holder, 1, "the removal")
+		clustertest.ExpectWakings(holder, 1, "the removal")
 	})
 }
 
 func TestChangeOvertakesTheReplyOfAScript(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		reader := lightTracker(c, 3, "")
 		c.Delay(2, 1, 100*time.Millisecond)
 		reader.Send("EVAL", "redis.call('INCR', 'n') return redis.call('GET', 'k')", "0")
 		time.Sleep(50 * time.Millisecond)
 		c.Client(1).Run("SET k v")
-		expectWakings(reader, 1, "the change")
+		clustertest.ExpectWakings(reader, 1, "the change")
 	})
 }
 
 func TestBroadcastOnALightHostCoversUnreadKeys(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		reader := lightTracker(c, 3, " BCAST PREFIX user:")
 		c.Client(2).Run("SET user:1 v", "SET page:1 v")
-		expectWakings(reader, 1, "two writes")
+		clustertest.ExpectWakings(reader, 1, "two writes")
 	})
 }

@@ -16,6 +16,7 @@ import (
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/testutil/resptest"
@@ -146,7 +147,7 @@ func TestReadsOfSeveralKeysSeeOnePointInTime(t *testing.T) {
 		})
 	})
 	t.Run("two regions of a prefix map", func(t *testing.T) {
-		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 			primary := c.AwaitPrimary()
 			expectOnePointInTime(t, "loc:a", primary, []int{primary}, c.Client)
 		}, withPrefixes)

@@ -17,6 +17,7 @@ import (
 
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/redistest"
 	"lateral/internal/testutil/respconn"
@@ -98,13 +99,13 @@ func TestRelayedTypesAsRedis(t *testing.T) {
 	s.swap()
 	leaveOrder(t, s.nodes[0])
 	lab.Eventually(t, time.Minute, func() error {
-		if !orderOf(s.nodes[0]).Reads.Relays() {
+		if !clustertest.OrderOf(s.nodes[0]).Reads.Relays() {
 			return errors.New("the node has its lease")
 		}
 		return nil
 	})
 	typesAsRedis(t, respconn.Dial(t, redis(t)), s, "0")
-	if !orderOf(s.nodes[0]).Reads.Relays() {
+	if !clustertest.OrderOf(s.nodes[0]).Reads.Relays() {
 		t.Error("the node stopped forwarding reads during the test")
 	}
 }
@@ -134,7 +135,7 @@ func siteWithLight(t *testing.T) *site {
 		s.client(i, "0").Until("#0", "DEL", "ready")
 	}
 	lab.Eventually(t, time.Minute, func() error {
-		if !s.nodes[2].Status().Order.Light.Leased || orderOf(s.nodes[0]).Replicas() != 1 {
+		if !s.nodes[2].Status().Order.Light.Leased || clustertest.OrderOf(s.nodes[0]).Replicas() != 1 {
 			return errors.New("a node has no lease")
 		}
 		return nil

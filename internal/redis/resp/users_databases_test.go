@@ -9,11 +9,12 @@ import (
 	"testing"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 func TestDatabaseRulesApplyOnEveryPath(t *testing.T) {
 	const denied = "-NOPERM No permissions to access database"
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		admin := c.Client(2)
 		for _, host := range c.Running() {
 			admin.Run("ACL SETUSER shop reset on nopass ~* +@all db=1 (db=2 ~* +select +get)")
@@ -34,7 +35,7 @@ func TestDatabaseRulesApplyOnEveryPath(t *testing.T) {
 			blocked.Run("AUTH shop x", "SELECT 1")
 			blocked.Send("BLPOP", "none", "0")
 			conn.Try(slices.Concat([]string{"MULTI"}, slices.Repeat([]string{"PING"}, 1100), []string{"DEL k"})...)
-			settle()
+			clustertest.Settle()
 			admin.Run("ACL SETUSER shop db=3 clearselectors")
 			expectReplyStart(conn, "-EXECABORT", "EXEC")
 			if got := blocked.Receive(); got != denied {

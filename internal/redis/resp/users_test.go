@@ -20,6 +20,7 @@ import (
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -54,10 +55,10 @@ func TestUsersAreSharedByAllHosts(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		admin := c.Client(2)
 		admin.Run("ACL SETUSER app on >word ~app:* +@all -@dangerous", "ACL SETUSER gone on nopass", "ACL SETUSER default >admin")
-		dialogue(admin, "ACL SETUSER app +@all nonsense -> -ERR Error in ACL SETUSER modifier 'nonsense'", "ACL DELUSER gone gone none -> #1")
+		clustertest.Dialogue(admin, "ACL SETUSER app +@all nonsense -> -ERR Error in ACL SETUSER modifier 'nonsense'", "ACL DELUSER gone gone none -> #1")
 		check := func() {
 			for _, host := range c.Running() {
-				dialogue(c.Client(host), "GET app:1 -> -NOAUTH", "AUTH gone x -> -WRONGPASS", "AUTH app admin -> -WRONGPASS", "AUTH app word -> OK",
+				clustertest.Dialogue(c.Client(host), "GET app:1 -> -NOAUTH", "AUTH gone x -> -WRONGPASS", "AUTH app admin -> -WRONGPASS", "AUTH app word -> OK",
 					"SET app:1 v -> OK", "GET other -> -NOPERM", "FLUSHALL -> -NOPERM", "ACL SETUSER app +@all -> -NOPERM", "ACL WHOAMI -> app")
 			}
 		}
@@ -85,13 +86,13 @@ func TestRulesHoldInScriptsAndTransactions(t *testing.T) {
 				}
 				expectPart(admin, "context lua object flushdb username app", "ACL LOG 1")
 				const asks = `EVAL "redis.call('DEL', 'a') return {redis.acl_check_cmd('GET', 'secret'), redis.acl_check_cmd('GET', 'a')}" 1 a`
-				expectLast(app, "[nil #1]", asks)
-				expectLast(admin, "[#1 #1]", asks)
+				clustertest.ExpectLast(app, "[nil #1]", asks)
+				clustertest.ExpectLast(admin, "[#1 #1]", asks)
 				expectPart(app, "-EXECABORT", "MULTI", "INCR a", "DEL secret", "EXEC")
 
 				app.Run("MULTI", "SET a 1", "INCR a")
 				c.Client(3 - host).Run("ACL SETUSER app -incr")
-				dialogue(app, "EXEC -> -EXECABORT Transaction discarded because of: NOPERM", "GET a -> nil")
+				clustertest.Dialogue(app, "EXEC -> -EXECABORT Transaction discarded because of: NOPERM", "GET a -> nil")
 				admin.Expect("1", "GET", "secret")
 			}
 		})
@@ -106,7 +107,7 @@ func TestNewRulesReachConnectedClients(t *testing.T) {
 			open := func(request ...string) *respconn.Conn {
 				conn := loggedIn(c, host, "app x")
 				conn.Send(request...)
-				settle()
+				clustertest.Settle()
 				return conn
 			}
 			kept, dropped := open("SUBSCRIBE", "a"), open("PSUBSCRIBE", "a*")
@@ -117,10 +118,10 @@ func TestNewRulesReachConnectedClients(t *testing.T) {
 			admin.Run("ACL SETUSER app resetkeys ~a resetchannels &a -monitor")
 			expectExpelled(dropped)
 			expectExpelled(monitor)
-			expectReplies(refused, "-NOPERM No permissions to access a key")
+			clustertest.ExpectReplies(refused, "-NOPERM No permissions to access a key")
 			admin.Run("RPUSH a x", "RPUSH b y", "PUBLISH a m")
-			expectReplies(served, "[a x]")
-			expectReplies(kept, "[message a m]")
+			clustertest.ExpectReplies(served, "[a x]")
+			clustertest.ExpectReplies(kept, "[message a m]")
 			admin.Expect("y", "LPOP", "b")
 
 			served.Expect("#1", "ACL", "DELUSER", "app")
@@ -137,13 +138,13 @@ func TestPasswordChangesWithoutALockout(t *testing.T) {
 		admin := loggedIn(c, 2, "old")
 		admin.Run("ACL SETUSER default -flushall")
 		c.Nodes[1].Server.SetPasswords(resp.Passwords{Default: new(sha256.Sum256([]byte("of-a-file")))})
-		dialogue(c.Client(1), "AUTH old -> -WRONGPASS", "AUTH of-a-file -> OK", "FLUSHALL -> -NOPERM")
+		clustertest.Dialogue(c.Client(1), "AUTH old -> -WRONGPASS", "AUTH of-a-file -> OK", "FLUSHALL -> -NOPERM")
 
 		admin.Run("ACL SETUSER default >new")
 		early := loggedIn(c, 1, "old")
 		loggedIn(c, 1, "new").Run("ACL SETUSER default <old")
 		for range 30 {
-			dialogue(c.Client(1), "AUTH old -> -WRONGPASS invalid")
+			clustertest.Dialogue(c.Client(1), "AUTH old -> -WRONGPASS invalid")
 		}
 		loggedIn(c, 1, "new").Run("SET k v")
 		early.Expect("v", "GET", "k")
@@ -166,7 +167,7 @@ func TestNewHostAdmitsNobodyBeforeItKnowsTheUsers(t *testing.T) {
 				if rule == ">word" {
 					expectExpelled(early)
 				} else {
-					expectReplies(early, "-NOPERM No permissions to access a key")
+					clustertest.ExpectReplies(early, "-NOPERM No permissions to access a key")
 				}
 			}
 			loggedIn(c, 2, "admin x").Expect("secret", "GET", "k")
@@ -178,7 +179,7 @@ func TestOpenDefaultServesNoOtherMachine(t *testing.T) {
 	word := resp.Passwords{Default: new(sha256.Sum256([]byte("word")))}
 	cluster.Run(t, withLogins(resp.Logins{Passwords: word, Protected: true}), func(c *cluster.Cluster) {
 		loggedIn(c, 2, "word").Run("ACL SETUSER app on >a +ping", "ACL SETUSER default nopass")
-		dialogue(c.Client(1), "GET k -> -DENIED", "AUTH default x -> -DENIED", "AUTH app a -> OK", "PING -> PONG", "RESET -> RESET", "PING -> -DENIED")
+		clustertest.Dialogue(c.Client(1), "GET k -> -DENIED", "AUTH default x -> -DENIED", "AUTH app a -> OK", "PING -> PONG", "RESET -> RESET", "PING -> -DENIED")
 	})
 }
 
@@ -192,7 +193,7 @@ func TestRenamedCommands(t *testing.T) {
 			client := c.Client(host)
 			expectPart(client, "-ERR unknown command 'flushall'", "DEL s", "flushall")
 			expectPart(client, "-ERR unknown command 'SADD'", "PUT s a", "put s b", "SADD s x")
-			expectLast(client, "[#1]", "MULTI", "PUT s c", "EXEC")
+			clustertest.ExpectLast(client, "[#1]", "MULTI", "PUT s c", "EXEC")
 			expectPart(client, "Unknown Redis command", `EVAL "redis.call('PUT', 's', 'd') redis.call('FLUSHALL')" 0`)
 			client.Expect("#4", "SCARD", "s")
 		}
@@ -216,7 +217,7 @@ func TestUsersFile(t *testing.T) {
 		write("user a on >secret (+get ~a)\nuser default on nopass ~* &* +@all")
 		two.Run("ACL LOAD")
 		one.Expect("[a default]", "ACL", "USERS")
-		dialogue(c.Client(1), "GET a -> -NOAUTH", "AUTH a secret -> OK", "GET a -> nil")
+		clustertest.Dialogue(c.Client(1), "GET a -> -NOAUTH", "AUTH a secret -> OK", "GET a -> nil")
 
 		one.Run("ACL SETUSER c on")
 		want := one.Do("ACL", "LIST")
@@ -253,9 +254,9 @@ func TestPasswordFilesOutlastChangesOfRules(t *testing.T) {
 		admin := loggedIn(c, 2, "all1")
 		admin.Run("ACL SETUSER reader -keys", "ACL SAVE", "ACL LOAD")
 		c.Nodes[1].Server.SetPasswords(files("2"))
-		dialogue(c.Client(1), "AUTH all1 -> -WRONGPASS", "AUTH all2 -> OK", "AUTH reader read1 -> -WRONGPASS", "AUTH reader read2 -> OK", "KEYS * -> -NOPERM")
+		clustertest.Dialogue(c.Client(1), "AUTH all1 -> -WRONGPASS", "AUTH all2 -> OK", "AUTH reader read1 -> -WRONGPASS", "AUTH reader read2 -> OK", "KEYS * -> -NOPERM")
 		admin.Run("ACL SETUSER reader resetpass")
-		dialogue(c.Client(1), "AUTH reader read2 -> -WRONGPASS")
+		clustertest.Dialogue(c.Client(1), "AUTH reader read2 -> -WRONGPASS")
 	})
 }
 
@@ -276,7 +277,7 @@ func TestUsersOfAnotherHostsFileAreRemoved(t *testing.T) {
 func TestChangeOfUsersDoesNotWaitForAHungDisk(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Disks[1].SetDelay(time.Minute)
-		dialogue(c.Client(2), "ACL SETUSER app -> OK")
+		clustertest.Dialogue(c.Client(2), "ACL SETUSER app -> OK")
 		c.Disks[1].SetDelay(0)
 		time.Sleep(2 * time.Minute)
 		c.Client(1).Expect("[app default]", "ACL", "USERS")
@@ -323,10 +324,10 @@ func TestOnlyACommandThatNamesThePasswordRemovesIt(t *testing.T) {
 		}
 		operator := respconn.New(c.T, raw)
 		operator.Run("ACL SAVE", "CONFIG SET requirepass word", "ACL LOAD", "ACL SETUSER app on", "LATERAL.CONFIG UNSET users")
-		dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH word -> OK", "ACL USERS -> [default]")
+		clustertest.Dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH word -> OK", "ACL USERS -> [default]")
 
 		operator.Run("ACL SETUSER default off", "LATERAL.CONFIG UNSET requirepass")
-		dialogue(operator, "LATERAL.CONFIG UNSET users -> -ERR nothing was changed")
-		dialogue(c.Client(1), "GET k -> -NOAUTH")
+		clustertest.Dialogue(operator, "LATERAL.CONFIG UNSET users -> -ERR nothing was changed")
+		clustertest.Dialogue(c.Client(1), "GET k -> -NOAUTH")
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -61,17 +62,21 @@ func checkWatchOfAMissingKey(watcher, writer *respconn.Conn) {
 func TestWatchNoticesAKeyThatCameAndWent(t *testing.T) {
 	for host, kind := range map[int]string{1: "primary", 2: "replica", 3: "light host"} {
 		t.Run(kind, func(t *testing.T) {
-			withLights(t, 1, func(c *cluster.Cluster) { checkWatchOfAMissingKey(c.Client(host), c.Client(1+host%2)) })
+			clustertest.WithLights(t, 1, func(c *cluster.Cluster) { checkWatchOfAMissingKey(c.Client(host), c.Client(1+host%2)) })
 		})
 	}
 	t.Run("single host", func(t *testing.T) {
 		cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) { checkWatchOfAMissingKey(c.Client(1), c.Client(1)) })
 	})
 	t.Run("local region", func(t *testing.T) {
-		inOrderedCluster(t, 2, func(c *cluster.Cluster) { checkWatchOfAMissingKey(inDatabase(c, 2, "2"), inDatabase(c, 2, "2")) })
+		clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
+			checkWatchOfAMissingKey(clustertest.InDatabase(c, 2, "2"), clustertest.InDatabase(c, 2, "2"))
+		})
 	})
 	t.Run("replicated region", func(t *testing.T) {
-		inOrderedCluster(t, 2, func(c *cluster.Cluster) { checkWatchOfAMissingKey(inDatabase(c, 1, "3"), inDatabase(c, 2, "3")) })
+		clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
+			checkWatchOfAMissingKey(clustertest.InDatabase(c, 1, "3"), clustertest.InDatabase(c, 2, "3"))
+		})
 	})
 }
 
@@ -88,7 +93,7 @@ func TestWatchNoticesWritesInFlight(t *testing.T) {
 
 // A failover neither hides a key that came and went, nor fails the watch of a key that stayed missing.
 func TestWatchOfAMissingKeySurvivesAFailover(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET stays v", "DEL stays")
 		watchers := map[*respconn.Conn]string{}
 		for host := 2; host <= 3; host++ {

@@ -4,9 +4,6 @@
 
 package resp_test
 
-// These tests cover replies that describe the whole server, although Lateral keeps each database in a
-// region of its own.
-
 import (
 	"fmt"
 	"strings"
@@ -14,10 +11,11 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 func TestFlushAllSendsOneInvalidation(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		for flusher := 1; flusher <= 2; flusher++ {
 			for tracker := 1; tracker <= 3; tracker++ {
 				for _, mode := range []string{"", " BCAST"} {
@@ -43,7 +41,7 @@ func TestFlushAllSendsOneInvalidation(t *testing.T) {
 }
 
 func TestInfoHasThePolicyOfEachDatabase(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		c.Client(2).Run("SET k v", "CONFIG SET maxmemory-policy noeviction maxmemory-policy-db1 allkeys-lru maxmemory-db2 10mb")
 		for host := 1; host <= 3; host++ {
 			conn := c.Client(host)

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package disks
 
 import (
 	"fmt"
@@ -14,6 +14,7 @@ import (
 
 	"lateral"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -102,7 +103,7 @@ func TestAlwaysSharesSyncs(t *testing.T) {
 // after both hosts have lost power, whichever disk was slower.
 func TestEitherHostSurvivesAPowerCutAlone(t *testing.T) {
 	for _, survivor := range []int{1, 2} {
-		cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 			c.Disks[survivor].SetDelay(50 * time.Millisecond)
 			c.Client(2).Run("SET k v")
 			c.PowerFail(1, 2, 3)
@@ -245,8 +246,8 @@ func TestAppendFsyncOfOneDatabase(t *testing.T) {
 			expect("PING", false, false, true)
 			client.Expect("OK", "CONFIG", "SET", "appendfsync-db2", "")
 			expect("PING", false, false, false)
-			expectError(client, "DB index is out of range", "CONFIG", "SET", "appendfsync-db16", "no")
-			expectError(client, "must be one of", "CONFIG", "SET", "appendfsync-db1", "sometimes")
+			clustertest.ExpectError(client, "DB index is out of range", "CONFIG", "SET", "appendfsync-db16", "no")
+			clustertest.ExpectError(client, "must be one of", "CONFIG", "SET", "appendfsync-db1", "sometimes")
 		})
 	}
 }
@@ -270,18 +271,18 @@ func TestWaitAOF(t *testing.T) {
 			client := c.Client(writer)
 			client.Run("CONFIG SET appendfsync everysec")
 			began := time.Now()
-			dialogue(client, "SET a 1 -> OK", "WAITAOF 0 0 0 -> [#0 #0]", "WAITAOF 1 2 0 -> [#1 #2]", "WAITAOF 0 0 0 -> [#1 #2]")
+			clustertest.Dialogue(client, "SET a 1 -> OK", "WAITAOF 0 0 0 -> [#0 #0]", "WAITAOF 1 2 0 -> [#1 #2]", "WAITAOF 0 0 0 -> [#1 #2]")
 			if took := time.Since(began); took > 100*time.Millisecond {
 				t.Errorf("WAITAOF took %v, want at most 100ms: it must not wait for the periodic sync", took)
 			}
-			dialogue(client, "MULTI -> OK", "SET b 1 -> QUEUED", "WAITAOF 1 2 0 -> QUEUED", "EXEC -> [OK [#0 #0]]")
+			clustertest.Dialogue(client, "MULTI -> OK", "SET b 1 -> QUEUED", "WAITAOF 1 2 0 -> QUEUED", "EXEC -> [OK [#0 #0]]")
 
 			c.Disks[3].Hang()
-			dialogue(client, "SET c 1 -> OK", "WAITAOF 1 2 500 -> [#1 #1]")
+			clustertest.Dialogue(client, "SET c 1 -> OK", "WAITAOF 1 2 500 -> [#1 #1]")
 			c.Disks[3].Repair()
-			dialogue(client, "WAITAOF 1 2 0 -> [#1 #2]", "WAITAOF 2 0 0 -> -ERR value is out of range, value must between 0 and 1")
+			clustertest.Dialogue(client, "WAITAOF 1 2 0 -> [#1 #2]", "WAITAOF 2 0 0 -> -ERR value is out of range, value must between 0 and 1")
 			c.Disks[writer].Hang()
-			dialogue(client, "SET d 1 -> OK", "WAITAOF 1 2 500 -> [#0 #2]")
+			clustertest.Dialogue(client, "SET d 1 -> OK", "WAITAOF 1 2 500 -> [#0 #2]")
 			c.Disks[writer].Repair()
 
 			client.Run("SET e 1", "WAITAOF 1 0 0")
@@ -303,7 +304,7 @@ func TestWaitAOFOfManyClients(t *testing.T) {
 			all.Go(func() {
 				time.Sleep(time.Duration(i) * time.Millisecond)
 				for range 10 {
-					dialogue(client, "SET k v -> OK", "WAITAOF 1 1 60 -> [#1 #1]")
+					clustertest.Dialogue(client, "SET k v -> OK", "WAITAOF 1 1 60 -> [#1 #1]")
 				}
 			})
 		}

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package imports
 
 import (
 	"context"
@@ -18,6 +18,7 @@ import (
 	"lateral/internal/db"
 	"lateral/internal/storage/journal"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/transfer/bulkload"
 	"lateral/internal/transfer/importer"
@@ -40,15 +41,6 @@ func delayLinks(c *cluster.Cluster, delay time.Duration) {
 				c.Delay(from, to, delay)
 			}
 		}
-	}
-}
-
-func powerCycle(c *cluster.Cluster) {
-	hosts := c.Running()
-	c.PowerFail(hosts...)
-	c.Boot(hosts...)
-	for _, host := range hosts {
-		c.AwaitReady(host)
 	}
 }
 
@@ -84,7 +76,7 @@ func missingKeys(c *cluster.Cluster, keys []string) []string {
 func TestImportIsAtomicUnderFaults(t *testing.T) {
 	t.Parallel()
 	faults := map[string]func(c *cluster.Cluster, primary, replica int){
-		"power failure": func(c *cluster.Cluster, _, _ int) { powerCycle(c) },
+		"power failure": func(c *cluster.Cluster, _, _ int) { clustertest.PowerCycle(c) },
 		"loss of the primary": func(c *cluster.Cluster, primary, _ int) {
 			c.PowerFail(primary)
 			time.Sleep(3 * time.Second)
@@ -108,17 +100,19 @@ func TestImportIsAtomicUnderFaults(t *testing.T) {
 			steps := lab.Count(10, 80)
 			for step := range steps {
 				cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-					(&importRun{host: 1}).mustLoad(c, generation("old")[importedKeys-300:importedKeys+300])
+					(&clustertest.ImportRun{Host: 1}).MustLoad(c, clustertest.Generation("old")[clustertest.ImportedKeys-300:clustertest.ImportedKeys+300])
 					primary, replica := c.AwaitPrimary(), c.Replicas()[0]
-					r := &importRun{host: []int{primary, replica}[step%2], existing: importer.Flush}
+					r := &clustertest.ImportRun{Host: []int{primary, replica}[step%2], Existing: importer.Flush}
 					if step%5 == 2 {
-						r.existing = importer.Merge
+						r.Existing = importer.Merge
 					}
 					delayLinks(c, oneWay)
 					stopWriting := keepWriting(c, c.Replicas()[1])
 					var importErr error
 					var importing sync.WaitGroup
-					importing.Go(func() { _, importErr = r.load(c, generation("new")[importedKeys-600:importedKeys+600]) })
+					importing.Go(func() {
+						_, importErr = r.Load(c, clustertest.Generation("new")[clustertest.ImportedKeys-600:clustertest.ImportedKeys+600])
+					})
 					time.Sleep(span * time.Duration(step+1) / time.Duration(steps))
 					fault(c, primary, replica)
 					importing.Wait()
@@ -131,17 +125,17 @@ func TestImportIsAtomicUnderFaults(t *testing.T) {
 					if outcome != "new" && (outcome != "old" || importErr == nil) {
 						c.T.Fatalf("step %d: the data is %s after the import has returned %v", step, outcome, importErr)
 					}
-					powerCycle(c)
+					clustertest.PowerCycle(c)
 					if again := wholeGeneration(c); again != outcome {
 						c.T.Fatalf("step %d: the data is %s after a power failure, want %s", step, again, outcome)
 					}
 					lost := missingKeys(c, acknowledged)
-					if len(lost) > 0 && outcome == "new" && r.existing == importer.Flush {
-						points, _, _ := recallOn(c, 1).List()
+					if len(lost) > 0 && outcome == "new" && r.Existing == importer.Flush {
+						points, _, _ := clustertest.RecallOn(c, 1).List()
 						if len(points) == 0 {
 							c.T.Fatalf("step %d: there is no restore point; the import has returned %v", step, importErr)
 						}
-						restoreOn(c, 1, points[0].Name)
+						clustertest.RestoreOn(c, 1, points[0].Name)
 						lost = missingKeys(c, lost)
 					}
 					if len(lost) > 0 {
@@ -178,7 +172,7 @@ func wholeGeneration(c *cluster.Cluster) string {
 func TestClientsNoticeTheSwitch(t *testing.T) {
 	for _, keys := range []int{6000, journal.MaxReportedKeys + 1} {
 		for _, existing := range []importer.Policy{importer.Flush, importer.Merge} {
-			withLights(t, 1, func(c *cluster.Cluster) {
+			clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 				c.Client(1).Run("SET k0 old")
 				var checks []func()
 				watchAndBlock := func(host int) {
@@ -203,15 +197,15 @@ func TestClientsNoticeTheSwitch(t *testing.T) {
 					watchAndBlock(host)
 				}
 				delayLinks(c, 110*time.Millisecond)
-				r := &importRun{existing: existing}
-				r.midway = func() {
+				r := &clustertest.ImportRun{Existing: existing}
+				r.Midway = func() {
 					began := time.Now()
 					if got := c.Client(2).Words("GET k0"); got != "old" || time.Since(began) > 0 {
 						t.Errorf("GET during the import = %s after %v, want old at once", got, time.Since(began))
 					}
 				}
 				queue := rdb.Entry{Key: "queue", Value: rdb.Value{Kind: rdb.List, Members: slices.Repeat([]rdb.Member{{Name: "job"}}, 3)}}
-				r.mustLoad(c, append(stringsFile(keys, "new"), queue))
+				r.MustLoad(c, append(stringsFile(keys, "new"), queue))
 				for _, check := range checks {
 					check()
 				}
@@ -228,17 +222,17 @@ func TestMergeKeepsWritesDuringTheBuild(t *testing.T) {
 			client := c.Client(c.AwaitPrimary())
 			client.Run("SET k0 old", "SET k1 old", "HSET other f v")
 			delayLinks(c, 110*time.Millisecond)
-			r := &importRun{existing: importer.Merge, scope: &restore.Scope{Prefix: []byte("k")}}
-			r.midway = func() { client.Try("MULTI", "SET k1 written", "SET k-new written", "SET k2 expired PX 1", "EXEC") }
-			result, err := r.load(c, stringsFile(keys, "new"))
+			r := &clustertest.ImportRun{Existing: importer.Merge, Scope: &restore.Scope{Prefix: []byte("k")}}
+			r.Midway = func() { client.Try("MULTI", "SET k1 written", "SET k-new written", "SET k2 expired PX 1", "EXEC") }
+			result, err := r.Load(c, stringsFile(keys, "new"))
 			if err != nil || result.Keys != keys-2 || !strings.Contains(fmt.Sprint(result.Notes), "clients have written or deleted keys of the same names meanwhile: 2 keys") {
 				t.Errorf("restore = %+v, %v; want %d keys, and a note about two more", result, err, keys-2)
 			}
 			for range 2 {
 				for host := range c.Nodes {
-					dialogue(c.Client(host), "MGET k0 k1 k2 k-new -> [new written nil written]", "HGET other f -> v", fmt.Sprint("DBSIZE -> #", keys+1))
+					clustertest.Dialogue(c.Client(host), "MGET k0 k1 k2 k-new -> [new written nil written]", "HGET other f -> v", fmt.Sprint("DBSIZE -> #", keys+1))
 				}
-				powerCycle(c)
+				clustertest.PowerCycle(c)
 			}
 		})
 	}
@@ -257,15 +251,15 @@ func TestMergeKeepsRemovalsDuringTheBuild(t *testing.T) {
 				if flushes {
 					commands, want = []string{"FLUSHDB"}, 0
 				}
-				r := &importRun{existing: importer.Merge, scope: scope, midway: func() { client.Try(commands...) }}
-				if result, err := r.load(c, stringsFile(keys, "new")); err != nil || result.Keys != want {
+				r := &clustertest.ImportRun{Existing: importer.Merge, Scope: scope, Midway: func() { client.Try(commands...) }}
+				if result, err := r.Load(c, stringsFile(keys, "new")); err != nil || result.Keys != want {
 					t.Errorf("load with %+v and %q = %+v, %v; want %d keys", scope, commands, result, err, want)
 				}
 				for range 2 {
 					for host := range c.Nodes {
-						dialogue(c.Client(host), "EXISTS k0 k1 k2 k19999 -> #0", fmt.Sprint("DBSIZE -> #", want))
+						clustertest.Dialogue(c.Client(host), "EXISTS k0 k1 k2 k19999 -> #0", fmt.Sprint("DBSIZE -> #", want))
 					}
-					powerCycle(c)
+					clustertest.PowerCycle(c)
 				}
 			})
 		}
@@ -274,22 +268,22 @@ func TestMergeKeepsRemovalsDuringTheBuild(t *testing.T) {
 
 // An import that ends before its switch changes nothing, and its keys are freed.
 func TestImportThatStopsBeforeTheSwitchChangesNothing(t *testing.T) {
-	for name, fault := range map[string]func(*cluster.Cluster, *importRun){
-		"Ctrl-C":            func(_ *cluster.Cluster, r *importRun) { r.interrupt() },
-		"crash of its host": func(c *cluster.Cluster, _ *importRun) { c.Kill(2); c.Start(2) },
-		"memory runs short": func(c *cluster.Cluster, _ *importRun) { c.Nodes[2].SetMaxMemory(8 << 20) },
+	for name, fault := range map[string]func(*cluster.Cluster, *clustertest.ImportRun){
+		"Ctrl-C":            func(_ *cluster.Cluster, r *clustertest.ImportRun) { r.Interrupt() },
+		"crash of its host": func(c *cluster.Cluster, _ *clustertest.ImportRun) { c.Kill(2); c.Start(2) },
+		"memory runs short": func(c *cluster.Cluster, _ *clustertest.ImportRun) { c.Nodes[2].SetMaxMemory(8 << 20) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withOldData(t, "", func(c *cluster.Cluster) {
-				r := &importRun{existing: importer.Flush}
-				r.midway = func() { fault(c, r) }
+				r := &clustertest.ImportRun{Existing: importer.Flush}
+				r.Midway = func() { fault(c, r) }
 				// lateral restore chooses its advice by Result.Aside.
-				if result, err := r.load(c, generation(strings.Repeat("v", 1000))); err == nil || !result.Aside {
+				if result, err := r.Load(c, clustertest.Generation(strings.Repeat("v", 1000))); err == nil || !result.Aside {
 					t.Errorf("import = %+v, %v; want an error of a load that builds its keys aside", result, err)
 				}
 				expectGeneration(c, "old")
 				time.Sleep(2 * db.StageTimeout)
-				if stage := regionOn(c, 1, "A").Database().Dataset().Stage(); stage != 0 {
+				if stage := clustertest.RegionOn(c, 1, "A").Database().Dataset().Stage(); stage != 0 {
 					t.Errorf("h1 still has the stage %d", stage)
 				}
 			})
@@ -301,14 +295,14 @@ func TestImportStatesItsPauseBeforeItAsks(t *testing.T) {
 	withOldData(t, "", func(c *cluster.Cluster) {
 		var question string
 		declined := errors.New("declined")
-		r := &importRun{existing: importer.Flush, confirm: func(_ bool, effects ...string) error {
+		r := &clustertest.ImportRun{Existing: importer.Flush, Confirm: func(_ bool, effects ...string) error {
 			question = strings.Join(effects, " ")
 			expectGeneration(c, "old")
 			return declined
 		}}
 		const pause = "Clients wait for about 1s, because the present and the new keys do not fit in memory together."
 		for _, fits := range []bool{true, false} {
-			if _, err := r.load(c, generation("new")); err != declined || strings.Contains(question, pause) == fits {
+			if _, err := r.Load(c, clustertest.Generation("new")); err != declined || strings.Contains(question, pause) == fits {
 				t.Errorf("import = %v with the question %q; want it declined, and a pause only if the memory is short", err, question)
 			}
 			expectGeneration(c, "old")
@@ -343,7 +337,7 @@ func TestImportPacesItselfByTheLink(t *testing.T) {
 				}
 			})
 			began := time.Now()
-			_, err := (&importRun{host: hosts[link.host-1], existing: importer.Flush}).load(c, stringsFile(total/link.valueSize, string(value)))
+			_, err := (&clustertest.ImportRun{Host: hosts[link.host-1], Existing: importer.Flush}).Load(c, stringsFile(total/link.valueSize, string(value)))
 			took := time.Since(began)
 			stop()
 			writing.Wait()
@@ -370,16 +364,16 @@ func TestMergeKeepsChangesSinceItsStart(t *testing.T) {
 				withOldData(t, settings, func(c *cluster.Cluster) {
 					delayLinks(c, 0)
 					c.Client(1).Run("DEL k3")
-					r := &importRun{host: host, existing: importer.Merge, scope: scope, confirm: func(bool, ...string) error {
+					r := &clustertest.ImportRun{Host: host, Existing: importer.Merge, Scope: scope, Confirm: func(bool, ...string) error {
 						c.Client(3-host).Run("DEL k1", "SET k2 mine")
 						return nil
 					}}
-					result, err := r.load(c, generation("new"))
+					result, err := r.Load(c, clustertest.Generation("new"))
 					if err != nil || result.Skipped != 2 || result.Aside != (settings == "") {
 						t.Errorf("load on h%d with %+v and %q = %+v, %v; want 2 skipped keys", host, scope, settings, result, err)
 					}
 					for host := range c.Nodes {
-						dialogue(c.Client(host), "EXISTS k1 -> #0", "MGET k0 k2 k3 -> [new mine new]")
+						clustertest.Dialogue(c.Client(host), "EXISTS k1 -> #0", "MGET k0 k2 k3 -> [new mine new]")
 					}
 				})
 			}

@@ -2,10 +2,9 @@
 
 //go:build ci
 
-package resp_test
+package imports
 
 import (
-	"context"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
@@ -15,61 +14,15 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/archiveclient"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
-	"lateral/internal/transfer/respclient"
 	"lateral/internal/transfer/restore"
 )
-
-// recallOn connects the client that lateral restore uses to a host. PassBytes is minimal, to exercise reading a
-// restore point in several passes.
-func recallOn(c *cluster.Cluster, host int) *archiveclient.Client {
-	conn, err := c.Dial(context.Background(), host, cluster.TrustedPort)
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	ignore := func(string) {}
-	return &archiveclient.Client{Conn: respclient.New(conn, 0), PassBytes: 1, Progress: ignore, Note: ignore}
-}
-
-func pointsOn(c *cluster.Cluster, host int, name string, want int) []archiveclient.Entry {
-	c.T.Helper()
-	all, notes, err := recallOn(c, host).List()
-	matches, _ := archiveclient.Match(all, name)
-	if err != nil || len(matches) != want {
-		c.T.Fatalf("h%d lists %+v, want %d of %s: %v %v", host, all, want, name, notes, err)
-	}
-	return matches
-}
-
-func (r *importRun) restore(c *cluster.Cluster, name string, databases ...int) (importer.Result, error) {
-	c.T.Helper()
-	e := &pointsOn(c, r.host, name, 1)[0]
-	f, err := recallOn(c, r.host).Open(context.Background(), e)
-	if err != nil {
-		return importer.Result{}, err
-	}
-	defer f.Close()
-	r.existing, r.scope = importer.Flush, &restore.Scope{Regions: e.Regions(), Databases: databases, Force: r.force}
-	// As with lateral restore, these kinds of point keep the other keys.
-	if e.Kind.IsPartial() || e.Kind == archive.BeforeLimit {
-		r.existing = importer.Merge
-	}
-	return r.loadFile(c, f)
-}
-
-func restoreOn(c *cluster.Cluster, host int, name string, databases ...int) (undo string) {
-	c.T.Helper()
-	result, err := (&importRun{host: host}).restore(c, name, databases...)
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	return result.Undo
-}
 
 func keptFiles(c *cluster.Cluster, host int) (paths []string) {
 	for path := range c.Disks[host].Files() {
@@ -79,9 +32,6 @@ func keptFiles(c *cluster.Cluster, host int) (paths []string) {
 	}
 	return paths
 }
-
-// ballast is a value large enough that removing it with FLUSHDB makes the host compact its log into a snapshot.
-var ballast = strings.Repeat("x", 500<<10)
 
 func TestFlushIsUndoneAfterAnyStop(t *testing.T) {
 	for name, stop := range map[string]func(*cluster.Cluster){
@@ -93,33 +43,33 @@ func TestFlushIsUndoneAfterAnyStop(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-				inDatabase(c, 2, "5").Run(everyType...)
-				before := contentsOf(inDatabase(c, 2, "5"))
-				c.Client(2).Run("SET big "+ballast, "SET session 1 EX 9000", "SET short 1 EX 5", "FLUSHALL", "SET later 1", "SELECT 3", "SET other 1")
+				clustertest.InDatabase(c, 2, "5").Run(clustertest.EveryType...)
+				before := clustertest.ContentsOf(clustertest.InDatabase(c, 2, "5"))
+				c.Client(2).Run("SET big "+clustertest.Ballast, "SET session 1 EX 9000", "SET short 1 EX 5", "FLUSHALL", "SET later 1", "SELECT 3", "SET other 1")
 				stop(c)
 				time.Sleep(15 * time.Second)
-				if files := c.Nodes[2].Status().Persistence; files.Bytes > int64(len(ballast)) {
+				if files := c.Nodes[2].Status().Persistence; files.Bytes > int64(len(clustertest.Ballast)) {
 					t.Fatalf("no snapshot has replaced the files: %+v", files)
 				}
-				if e := pointsOn(c, 2, "", 1)[0]; *e.Keys != 11 || !slices.Equal(e.Databases, []int{0, 5}) {
+				if e := clustertest.PointsOn(c, 2, "", 1)[0]; *e.Keys != 11 || !slices.Equal(e.Databases, []int{0, 5}) {
 					t.Errorf("the restore point has %d keys in databases %v, want 11 in [0 5]", *e.Keys, e.Databases)
 				}
 
-				undo := restoreOn(c, 2, "flush")
+				undo := clustertest.RestoreOn(c, 2, "flush")
 				for host := range c.Nodes {
-					expectContents(inDatabase(c, host, "5"), before)
-					expectContents(inDatabase(c, host, "3"), "other=1")
-					dialogue(c.Client(host), "DBSIZE -> #2", "STRLEN big -> #512000")
+					clustertest.ExpectContents(clustertest.InDatabase(c, host, "5"), before)
+					clustertest.ExpectContents(clustertest.InDatabase(c, host, "3"), "other=1")
+					clustertest.Dialogue(c.Client(host), "DBSIZE -> #2", "STRLEN big -> #512000")
 				}
-				if left, _ := number(c.Client(2).Words("TTL session")); left < 8900 || left > 8985 {
+				if left, _ := clustertest.Number(c.Client(2).Words("TTL session")); left < 8900 || left > 8985 {
 					t.Errorf("TTL after the restore = %d, want 8900 to 8985", left)
 				}
-				inDatabase(c, 2, "3").Run("INCR other")
-				restoreOn(c, c.Running()[0], undo)
-				expectContents(c.Client(2), "later=1")
-				expectContents(inDatabase(c, 2, "5"), "")
-				expectContents(inDatabase(c, 2, "3"), "other=2")
-				pointsOn(c, 2, "flush", 1)
+				clustertest.InDatabase(c, 2, "3").Run("INCR other")
+				clustertest.RestoreOn(c, c.Running()[0], undo)
+				clustertest.ExpectContents(c.Client(2), "later=1")
+				clustertest.ExpectContents(clustertest.InDatabase(c, 2, "5"), "")
+				clustertest.ExpectContents(clustertest.InDatabase(c, 2, "3"), "other=2")
+				clustertest.PointsOn(c, 2, "flush", 1)
 			})
 		})
 	}
@@ -143,21 +93,21 @@ func TestFlushedStateIsExact(t *testing.T) {
 			write := func(count int) {
 				for range count {
 					request := placeholder.ReplaceAllStringFunc(writes[random.IntN(len(writes))], key)
-					client.Words(strings.ReplaceAll(request, "@", key("")+ballast[:2000]))
+					client.Words(strings.ReplaceAll(request, "@", key("")+clustertest.Ballast[:2000]))
 				}
 			}
 			write(200)
-			client.Run("SET big "+ballast+ballast, "DEL big")
+			client.Run("SET big "+clustertest.Ballast+clustertest.Ballast, "DEL big")
 			time.Sleep(time.Duration(random.IntN(900)) * time.Millisecond)
 			write(60)
 			client.Run("SELECT 0", "SET last 1")
-			before := contentsOf(client)
+			before := clustertest.ContentsOf(client)
 			client.Run("FLUSHDB")
 			write(60)
 			time.Sleep(12 * time.Second)
-			other := contentsOf(inDatabase(c, 2, "1"))
-			restoreOn(c, 2, "flush")
-			if contentsOf(c.Client(2)) != before || contentsOf(inDatabase(c, 2, "1")) != other {
+			other := clustertest.ContentsOf(clustertest.InDatabase(c, 2, "1"))
+			clustertest.RestoreOn(c, 2, "flush")
+			if clustertest.ContentsOf(c.Client(2)) != before || clustertest.ContentsOf(clustertest.InDatabase(c, 2, "1")) != other {
 				c.T.Errorf("seed %d, %s: the contents differ", seed, mode)
 			}
 		})
@@ -169,16 +119,16 @@ func TestRepeatedFlushesSpareTheValuableState(t *testing.T) {
 		client := c.Client(2)
 		client.Run("SELECT 1", "SET s 1", "FLUSHDB")
 		time.Sleep(time.Second)
-		client.Run("SELECT 0", "SET big "+ballast, "FLUSHDB")
+		client.Run("SELECT 0", "SET big "+clustertest.Ballast, "FLUSHDB")
 		for i := range 300 {
-			client.Run(fmt.Sprint("SET test:", i, " ", ballast[:100]), "FLUSHALL", "FLUSHALL")
+			client.Run(fmt.Sprint("SET test:", i, " ", clustertest.Ballast[:100]), "FLUSHALL", "FLUSHALL")
 		}
-		points := pointsOn(c, 2, "flush", 6)
-		restoreOn(c, 2, points[0].Name)
-		dialogue(client, "KEYS * -> [test:299]")
-		restoreOn(c, 2, points[4].Name)
-		restoreOn(c, 2, points[5].Name)
-		dialogue(client, "KEYS * -> [big]", "SELECT 1 -> OK", "KEYS * -> [s]")
+		points := clustertest.PointsOn(c, 2, "flush", 6)
+		clustertest.RestoreOn(c, 2, points[0].Name)
+		clustertest.Dialogue(client, "KEYS * -> [test:299]")
+		clustertest.RestoreOn(c, 2, points[4].Name)
+		clustertest.RestoreOn(c, 2, points[5].Name)
+		clustertest.Dialogue(client, "KEYS * -> [big]", "SELECT 1 -> OK", "KEYS * -> [s]")
 	})
 }
 
@@ -188,13 +138,15 @@ func TestFlushedDataIsDeleted(t *testing.T) {
 		"off":    func(c *cluster.Cluster) { c.Client(2).Run("CONFIG SET keep-flushed off", "SET k v", "FLUSHDB") },
 		"size":   func(c *cluster.Cluster) { c.Client(2).Run("CONFIG SET keep-flushed 1h,max=100kb") },
 		"room":   func(c *cluster.Cluster) { c.Disks[1].SetCapacity(100 << 20); c.Disks[2].SetCapacity(100 << 10) },
-		"delete": func(c *cluster.Cluster) { recallOn(c, 2).Delete(&pointsOn(c, 2, "flush", 1)[0]) },
+		"delete": func(c *cluster.Cluster) {
+			clustertest.RecallOn(c, 2).Delete(&clustertest.PointsOn(c, 2, "flush", 1)[0])
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-				c.Client(2).Run("SET big "+ballast, "FLUSHDB")
+				c.Client(2).Run("SET big "+clustertest.Ballast, "FLUSHDB")
 				time.Sleep(11 * time.Second)
-				if hosts := pointsOn(c, 2, "flush", 1)[0].Hosts; len(hosts) != 2 {
+				if hosts := clustertest.PointsOn(c, 2, "flush", 1)[0].Hosts; len(hosts) != 2 {
 					t.Errorf("the restore point is on %v, want both hosts", hosts)
 				}
 				end(c)
@@ -208,7 +160,7 @@ func TestFlushedDataIsDeleted(t *testing.T) {
 				c.Client(2).Run("CONFIG SET keep-flushed 6h")
 				c.PowerFail(1, 2)
 				c.Boot(1, 2)
-				pointsOn(c, 2, "", 0)
+				clustertest.PointsOn(c, 2, "", 0)
 			})
 		})
 	}
@@ -216,7 +168,7 @@ func TestFlushedDataIsDeleted(t *testing.T) {
 
 func TestRestoreAvoidsADamagedCopy(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		c.Client(2).Run("SET big "+ballast, "FLUSHDB")
+		c.Client(2).Run("SET big "+clustertest.Ballast, "FLUSHDB")
 		time.Sleep(11 * time.Second)
 		damage := func(host int) {
 			for _, path := range keptFiles(c, host) {
@@ -224,19 +176,19 @@ func TestRestoreAvoidsADamagedCopy(t *testing.T) {
 			}
 		}
 		damage(2)
-		restoreOn(c, 2, "flush")
-		dialogue(c.Client(2), "RENAME big present -> OK")
+		clustertest.RestoreOn(c, 2, "flush")
+		clustertest.Dialogue(c.Client(2), "RENAME big present -> OK")
 		damage(1)
-		if _, err := (&importRun{host: 2}).restore(c, "flush"); err == nil {
+		if _, err := (&clustertest.ImportRun{Host: 2}).Restore(c, "flush"); err == nil {
 			t.Error("damaged files were restored")
 		}
-		dialogue(c.Client(2), "KEYS * -> [present]", "LATERAL.ARCHIVE {} -> -ERR only lateral restore")
-		outside := archive.Request{Action: archive.Read, Name: pointsOn(c, 2, "flush", 1)[0].Name, File: "../cluster.json"}
-		if text, err := archiveclient.Ask(recallOn(c, 2).Conn, outside); err == nil {
+		clustertest.Dialogue(c.Client(2), "KEYS * -> [present]", "LATERAL.ARCHIVE {} -> -ERR only lateral restore")
+		outside := archive.Request{Action: archive.Read, Name: clustertest.PointsOn(c, 2, "flush", 1)[0].Name, File: "../cluster.json"}
+		if text, err := archiveclient.Ask(clustertest.RecallOn(c, 2).Conn, outside); err == nil {
 			t.Errorf("the server returned a file outside the restore point: %s", text)
 		}
 		c.Stop(1)
-		if _, notes, _ := recallOn(c, 2).List(); len(notes) != 1 || !strings.Contains(notes[0], "h1") {
+		if _, notes, _ := clustertest.RecallOn(c, 2).List(); len(notes) != 1 || !strings.Contains(notes[0], "h1") {
 			t.Errorf("notes = %v, want one about the missing h1", notes)
 		}
 	})
@@ -244,15 +196,15 @@ func TestRestoreAvoidsADamagedCopy(t *testing.T) {
 
 func TestInterruptedRestoreIsUndone(t *testing.T) {
 	withOldData(t, "", func(c *cluster.Cluster) {
-		(&importRun{host: 1, existing: importer.Flush}).mustLoad(c, generation("new"))
+		(&clustertest.ImportRun{Host: 1, Existing: importer.Flush}).MustLoad(c, clustertest.Generation("new"))
 		crowd(c)
-		run := importRun{host: 2, midway: func() { c.Kill(2) }}
-		run.restore(c, "before-import")
+		run := clustertest.ImportRun{Host: 2, Midway: func() { c.Kill(2) }}
+		run.Restore(c, "before-import")
 		c.Disks[2].SetCapacity(20 << 20) // too little disk space for a restore point
 		c.Start(2)
 		time.Sleep(20 * time.Second)
 		expectGeneration(c, "-LOADING")
-		restoreOn(c, 1, "before-restore")
+		clustertest.RestoreOn(c, 1, "before-restore")
 		time.Sleep(time.Second)
 		expectGeneration(c, "new")
 	})
@@ -260,16 +212,16 @@ func TestInterruptedRestoreIsUndone(t *testing.T) {
 
 func TestRegularBackups(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		dialogue(c.Client(2), "SET k 0 -> OK", "SELECT 1 -> OK", "SET k 1 -> OK", "CONFIG SET backup-every 5 -> -ERR CONFIG SET failed",
+		clustertest.Dialogue(c.Client(2), "SET k 0 -> OK", "SELECT 1 -> OK", "SET k 1 -> OK", "CONFIG SET backup-every 5 -> -ERR CONFIG SET failed",
 			"CONFIG SET backup-every 5s,keep=2 -> OK")
 		time.Sleep(17 * time.Second)
-		pointsOn(c, 2, "backup", 4)
+		clustertest.PointsOn(c, 2, "backup", 4)
 		c.Client(2).Run("FLUSHALL")
 		time.Sleep(17 * time.Second)
-		oldest := pointsOn(c, 2, "backup", 6)[5]
+		oldest := clustertest.PointsOn(c, 2, "backup", 6)[5]
 		c.Client(2).Run("CONFIG SET backup-every 1d", "SET k later")
-		restoreOn(c, 2, oldest.Name, 1)
-		dialogue(c.Client(1), "GET k -> later", "SELECT 1 -> OK", "GET k -> 1")
+		clustertest.RestoreOn(c, 2, oldest.Name, 1)
+		clustertest.Dialogue(c.Client(1), "GET k -> later", "SELECT 1 -> OK", "GET k -> 1")
 
 		last := *c.Nodes[2].Status().Backup
 		c.Restart(2)
@@ -282,20 +234,20 @@ func TestRegularBackups(t *testing.T) {
 
 func TestRestoreAfterAnInterruptedOneSavesOtherDatabases(t *testing.T) {
 	withOldData(t, "", func(c *cluster.Cluster) {
-		(&importRun{host: 1, existing: importer.Flush}).mustLoad(c, generation("new"))
+		(&clustertest.ImportRun{Host: 1, Existing: importer.Flush}).MustLoad(c, clustertest.Generation("new"))
 		crowd(c)
-		run := importRun{host: 2, existing: importer.Flush, scope: &restore.Scope{Databases: []int{0}}, midway: func() { c.Kill(2) }}
-		run.load(c, generation("old")[:importedKeys])
+		run := clustertest.ImportRun{Host: 2, Existing: importer.Flush, Scope: &restore.Scope{Databases: []int{0}}, Midway: func() { c.Kill(2) }}
+		run.Load(c, clustertest.Generation("old")[:clustertest.ImportedKeys])
 		c.Start(2)
 		time.Sleep(20 * time.Second)
-		dialogue(c.Client(2), "GET k0 -> -LOADING")
-		first := pointsOn(c, 2, "before-restore", 1)[0].Name
-		undo := restoreOn(c, 2, "before-import")
+		clustertest.Dialogue(c.Client(2), "GET k0 -> -LOADING")
+		first := clustertest.PointsOn(c, 2, "before-restore", 1)[0].Name
+		undo := clustertest.RestoreOn(c, 2, "before-import")
 		if undo == "" {
 			c.T.Fatal("database 1 was not saved")
 		}
-		restoreOn(c, 2, undo)
-		restoreOn(c, 2, first)
+		clustertest.RestoreOn(c, 2, undo)
+		clustertest.RestoreOn(c, 2, first)
 		time.Sleep(time.Second)
 		expectGeneration(c, "new")
 	})
@@ -304,27 +256,27 @@ func TestRestoreAfterAnInterruptedOneSavesOtherDatabases(t *testing.T) {
 func TestRestoreOnASmallDisk(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Disks[2].SetCapacity(100 << 20)
-		c.Client(2).Run("SET big "+ballast+ballast, "FLUSHDB", "SET later 1", "SELECT 1", "SET other "+ballast[:9000])
+		c.Client(2).Run("SET big "+clustertest.Ballast+clustertest.Ballast, "FLUSHDB", "SET later 1", "SELECT 1", "SET other "+clustertest.Ballast[:9000])
 		time.Sleep(12 * time.Second)
-		if _, notes, _ := recallOn(c, 2).List(); len(notes) != 1 || !strings.HasPrefix(notes[0], "h2 has not kept flush-") {
+		if _, notes, _ := clustertest.RecallOn(c, 2).List(); len(notes) != 1 || !strings.HasPrefix(notes[0], "h2 has not kept flush-") {
 			t.Errorf("notes = %v, want one saying that h2 has not kept the flush", notes)
 		}
-		undo := restoreOn(c, 2, "flush")
+		undo := clustertest.RestoreOn(c, 2, "flush")
 		time.Sleep(2 * time.Second)
-		if size := pointsOn(c, 2, undo, 1)[0].Bytes; size > 1000 {
+		if size := clustertest.PointsOn(c, 2, undo, 1)[0].Bytes; size > 1000 {
 			t.Errorf("%d bytes were saved for one small key, want at most 1000", size)
 		}
 		c.Disks[1].SetCapacity(20 << 20)
-		result, err := (&importRun{host: 1}).restore(c, undo)
+		result, err := (&clustertest.ImportRun{Host: 1}).Restore(c, undo)
 		if err == nil || !strings.Contains(err.Error(), "could not be undone") || result.Changed {
 			t.Errorf("restore without disk space for the current keys = %+v, %v; want a refusal", result, err)
 		}
-		dialogue(c.Client(1), "KEYS * -> [big]")
-		result, err = (&importRun{host: 1, force: true}).restore(c, undo)
+		clustertest.Dialogue(c.Client(1), "KEYS * -> [big]")
+		result, err = (&clustertest.ImportRun{Host: 1, Force: true}).Restore(c, undo)
 		if err != nil || result.Undo != "" {
 			t.Errorf("restore with --force = %+v, %v; want success without an undo point", result, err)
 		}
-		dialogue(c.Client(1), "KEYS * -> [later]", "SELECT 1 -> OK", "KEYS * -> [other]")
+		clustertest.Dialogue(c.Client(1), "KEYS * -> [later]", "SELECT 1 -> OK", "KEYS * -> [other]")
 	})
 }
 
@@ -332,11 +284,11 @@ func TestFlushesOfOtherDatabasesLeaveAPlace(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 		client := c.Client(2)
 		for i := range 35 {
-			client.Run(fmt.Sprint("SELECT ", 1+i%7), "SET k "+ballast[:2000], "FLUSHDB")
+			client.Run(fmt.Sprint("SELECT ", 1+i%7), "SET k "+clustertest.Ballast[:2000], "FLUSHDB")
 			time.Sleep(200 * time.Millisecond)
 		}
 		client.Run("SELECT 0", "SET k v", "FLUSHDB")
-		if latest := pointsOn(c, 2, "flush", 32)[0]; !slices.Equal(latest.Databases, []int{0}) {
+		if latest := clustertest.PointsOn(c, 2, "flush", 32)[0]; !slices.Equal(latest.Databases, []int{0}) {
 			t.Errorf("latest restore point = %+v, want database 0", latest.Summary)
 		}
 	})
@@ -362,7 +314,7 @@ func TestPartialRestoreKeepsTheOtherKeys(t *testing.T) {
 	} {
 		cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 			c.Client(1).Run("SET a:new 1", "HSET a:hash f v", "SET a:added 1")
-			if _, err := (&importRun{existing: importer.Merge, scope: &scope}).load(c, file); err != nil {
+			if _, err := (&clustertest.ImportRun{Existing: importer.Merge, Scope: &scope}).Load(c, file); err != nil {
 				c.T.Fatal(err)
 			}
 			for host := range c.Nodes {
@@ -377,13 +329,13 @@ func TestPartialRestoreKeepsTheOtherKeys(t *testing.T) {
 // The rollback of a partial restore clears the databases, and must bring back the keys outside that part.
 func TestPartialRestoreThatFailsMidwayIsUndone(t *testing.T) {
 	withOldData(t, withCacheRegion, func(c *cluster.Cluster) {
-		file := generation(strings.Repeat("v", 1000))
+		file := clustertest.Generation(strings.Repeat("v", 1000))
 		for i := range file {
 			file[i].Key = "new:" + file[i].Key
 		}
-		r := &importRun{existing: importer.Merge, scope: &restore.Scope{Prefix: []byte("new:"), Missing: true}}
-		r.midway = func() { c.Nodes[2].SetMaxMemory(8 << 20) }
-		if result, err := r.load(c, file); !strings.Contains(fmt.Sprint(err), "undone") || result.Changed {
+		r := &clustertest.ImportRun{Existing: importer.Merge, Scope: &restore.Scope{Prefix: []byte("new:"), Missing: true}}
+		r.Midway = func() { c.Nodes[2].SetMaxMemory(8 << 20) }
+		if result, err := r.Load(c, file); !strings.Contains(fmt.Sprint(err), "undone") || result.Changed {
 			c.T.Errorf("restore = %+v, %v; want it to be undone", result, err)
 		}
 		expectGeneration(c, "old")

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package imports
 
 import (
 	"bytes"
@@ -17,6 +17,7 @@ import (
 
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/profile"
 	"lateral/internal/transfer/rdb"
@@ -85,7 +86,7 @@ func TestBackupRebuildsTheCluster(t *testing.T) {
 			"ACL SETUSER shop on >cart ~shop:* +@read (~log +lpush)", "ACL SETUSER default -flushall", "CONFIG SET requirepass main", "AUTH main")
 		wantSettings, wantUsers = client.Try(settings), client.Try("ACL LIST")
 		client.Run("SAVE")
-		saved, err := recallOn(c, 1).Open(context.Background(), &pointsOn(c, 1, "save", 1)[0])
+		saved, err := clustertest.RecallOn(c, 1).Open(context.Background(), &clustertest.PointsOn(c, 1, "save", 1)[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -98,7 +99,7 @@ func TestBackupRebuildsTheCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		client := c.Client(1)
-		dialogue(client, "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", settings+" -> "+wantSettings, "ACL LIST -> "+wantUsers)
+		clustertest.Dialogue(client, "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", settings+" -> "+wantSettings, "ACL LIST -> "+wantUsers)
 		if differences, err := importWithSettings(c, file); differences != "" || err != nil {
 			t.Errorf("second import: differences %s, error %v; want neither", differences, err)
 		}
@@ -127,7 +128,7 @@ func TestOpenSourceRemovesNoPassword(t *testing.T) {
 		if err != nil || !strings.Contains(differences, "needs no password in the source, and has a password here; the password here is kept") {
 			t.Errorf("import = %s, %v; want a note that the password is kept", differences, err)
 		}
-		dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", "KEYS * -> -NOPERM")
+		clustertest.Dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", "KEYS * -> -NOPERM")
 	})
 }
 
@@ -146,16 +147,16 @@ func TestBackupsPasswordProtectsItsKeys(t *testing.T) {
 		if _, err := importBackup(c, withDefault("off"), importer.Flush, false); !strings.Contains(fmt.Sprint(err), "only named users") {
 			t.Errorf("restore of a backup without a default user = %v, want a refusal", err)
 		}
-		dialogue(c.Client(1), "MGET k used -> [nil v]")
+		clustertest.Dialogue(c.Client(1), "MGET k used -> [nil v]")
 
 		if _, err := importBackup(c, protected, importer.Flush, false); err != nil {
 			t.Fatal(err)
 		}
-		dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", "CONFIG SET requirepass newer -> OK")
+		clustertest.Dialogue(c.Client(1), "GET k -> -NOAUTH", "AUTH main -> OK", "GET k -> v", "CONFIG SET requirepass newer -> OK")
 		if _, err := importBackup(c, protected, importer.Flush, false); err != nil {
 			t.Fatal(err)
 		}
-		dialogue(c.Client(1), "AUTH main -> -WRONGPASS", "AUTH newer -> OK")
+		clustertest.Dialogue(c.Client(1), "AUTH main -> -WRONGPASS", "AUTH newer -> OK")
 	})
 }
 
@@ -175,7 +176,7 @@ func TestRefusedSourceChangesNeitherKeysNorSettings(t *testing.T) {
 			if _, err := importWithSettings(c, file); err == nil || !strings.Contains(err.Error(), cause) {
 				t.Errorf("import error = %v, want %q", err, cause)
 			}
-			dialogue(c.Client(1), "DBSIZE -> #0", "CONFIG GET timeout -> [timeout 0]")
+			clustertest.Dialogue(c.Client(1), "DBSIZE -> #0", "CONFIG GET timeout -> [timeout 0]")
 		}
 	})
 }

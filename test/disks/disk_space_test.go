@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package disks
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // Writes never stop on a disk that has room for two snapshots of the data, however little the log is left.
@@ -31,7 +32,7 @@ func TestLogLeavesRoomForTheSnapshot(t *testing.T) {
 						t.Fatalf("SET after %d MiB = %s, want OK", i*valueSize/mebibyte, got)
 					}
 				}
-				powerCycle(c)
+				clustertest.PowerCycle(c)
 				c.Client(1).Expect(fmt.Sprint("#", keys), "DBSIZE")
 			})
 		})
@@ -46,13 +47,13 @@ func TestStatusWarnsBeforeASnapshotStopsFitting(t *testing.T) {
 		for i := range 8 {
 			client.Expect("OK", "SET", fmt.Sprint(i), strings.Repeat("x", mebibyte))
 			time.Sleep(2 * time.Second)
-			if warns := reportsCode(c, 1, health.DiskTooSmall); (i == 4 && warns) || (i == 7 && !warns) {
+			if warns := clustertest.ReportsCode(c, 1, health.DiskTooSmall); (i == 4 && warns) || (i == 7 && !warns) {
 				t.Errorf("with %d MiB of data in 18 MiB, the warning is %t", i+1, warns)
 			}
 		}
-		dialogue(client, "DEL 0 1 2 3 -> #4")
+		clustertest.Dialogue(client, "DEL 0 1 2 3 -> #4")
 		time.Sleep(2 * time.Second)
-		if reportsCode(c, 1, health.DiskTooSmall) {
+		if clustertest.ReportsCode(c, 1, health.DiskTooSmall) {
 			t.Error("the warning stays after half of the data was deleted")
 		}
 	})

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package takeovers
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 )
 
@@ -22,7 +23,7 @@ func takeOverInPartition(c *cluster.Cluster) {
 	c.Client(1).Expect("OK", "SET", "shared", "1")
 	c.Partition(1, 2)
 	time.Sleep(5 * time.Second)
-	takeOver(c, 2)
+	clustertest.TakeOver(c, 2)
 }
 
 // joinAgain restarts a host without its data, as lateral join --again does.
@@ -40,25 +41,15 @@ func expectHostCount(c *cluster.Cluster, host, want int) {
 	}
 }
 
-// expectLoadingHint checks that a host refuses reads and writes, and tells its clients why.
-func expectLoadingHint(c *cluster.Cluster, host int, hint string) {
-	c.T.Helper()
-	for _, command := range [][]string{{"GET", "k"}, {"SET", "k", "v"}} {
-		if got := c.Client(host).Do(command...); !strings.HasPrefix(got, "-LOADING") || !strings.Contains(got, hint) {
-			c.T.Errorf("%v on h%d = %q, want -LOADING with %q", command, host, got, hint)
-		}
-	}
-}
-
 func TestReplicaWaitsOutALongPartition(t *testing.T) {
 	for name, line := range map[string]string{"with disks": "", "ephemeral": "Ephemeral=true"} {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, withSettings(2, map[int]string{1: line, 2: line}), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.WithSettings(2, map[int]string{1: line, 2: line}), func(c *cluster.Cluster) {
 				c.Partition(1, 2)
 				time.Sleep(2 * time.Minute)
 				c.Client(1).Expect("OK", "SET", "lock", "h1", "NX")
-				dialogue(c.Client(2), "SET lock h2 NX -> -LOADING")
-				expectObstacle(c, 2, cache.ObstacleNoMajority, "run lateral takeover on this host")
+				clustertest.Dialogue(c.Client(2), "SET lock h2 NX -> -LOADING")
+				clustertest.ExpectObstacle(c, 2, cache.ObstacleNoMajority, "run lateral takeover on this host")
 				c.Heal()
 				c.AwaitReady(2)
 				c.Client(2).Expect("h1", "GET", "lock")
@@ -77,14 +68,14 @@ func TestHostWithoutExtraWritesRejoinsAfterATakeover(t *testing.T) {
 			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 				takeOverInPartition(c)
 				expectHostCount(c, 2, 1)
-				dialogue(c.Client(2), "SET order 1 -> OK", "CONFIG SET timeout 900 -> OK")
+				clustertest.Dialogue(c.Client(2), "SET order 1 -> OK", "CONFIG SET timeout 900 -> OK")
 				meanwhile(c)
 				time.Sleep(5 * time.Minute) // beyond MemberTimeout
 				c.Heal()
 				time.Sleep(5 * time.Second)
 				expectHostCount(c, 2, 2)
 				c.Kill(2)
-				dialogue(c.Client(1), "MGET shared order -> [1 1]", "CONFIG GET timeout -> [timeout 900]")
+				clustertest.Dialogue(c.Client(1), "MGET shared order -> [1 1]", "CONFIG GET timeout -> [timeout 900]")
 			})
 		})
 	}
@@ -98,9 +89,9 @@ func TestHostWithExtraWritesKeepsThemAfterATakeover(t *testing.T) {
 		c.Heal()
 		for range 2 {
 			time.Sleep(5 * time.Second)
-			expectObstacle(c, 1, cache.ObstacleDiverged, "join --again")
-			expectLoadingHint(c, 1, "lateral join --again")
-			dialogue(c.Client(2), "MGET order extra -> [1 nil]")
+			clustertest.ExpectObstacle(c, 1, cache.ObstacleDiverged, "join --again")
+			clustertest.ExpectLoadingHint(c, 1, "lateral join --again")
+			clustertest.Dialogue(c.Client(2), "MGET order extra -> [1 nil]")
 			if o := c.Nodes[2].Status().Order; fmt.Sprint(o.DivergedHosts, o.RemovedHosts) != "[h1/lateral] []" {
 				t.Errorf("diverged hosts = %v, removed hosts = %v; want only h1 as diverged", o.DivergedHosts, o.RemovedHosts)
 			}
@@ -108,11 +99,11 @@ func TestHostWithExtraWritesKeepsThemAfterATakeover(t *testing.T) {
 			c.Start(1)
 		}
 		time.Sleep(5 * time.Second)
-		if writes := orderOf(c.Nodes[1]).Views.Hosts()[1].Position.Writes; writes != 201 {
+		if writes := clustertest.OrderOf(c.Nodes[1]).Views.Hosts()[1].Position.Writes; writes != 201 {
 			t.Errorf("h1 has loaded %d writes from its files, want 201", writes)
 		}
 		joinAgain(c, 1)
-		dialogue(c.Client(1), "MGET order extra -> [1 nil]")
+		clustertest.Dialogue(c.Client(1), "MGET order extra -> [1 nil]")
 	})
 }
 
@@ -127,7 +118,7 @@ func TestTakeoverLapsesWhenTheMissingHostReturns(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.Start(1)
 		lab.Eventually(t, lab.MaxWait, func() error {
-			if h := orderOf(c.Nodes[2]).Views.Hosts()[0]; !h.Linked || h.Silent {
+			if h := clustertest.OrderOf(c.Nodes[2]).Views.Hosts()[0]; !h.Linked || h.Silent {
 				return fmt.Errorf("h2 does not hear h1 yet: %+v", h)
 			}
 			return nil
@@ -140,17 +131,17 @@ func TestTakeoverLapsesWhenTheMissingHostReturns(t *testing.T) {
 			t.Errorf("primary = %q, want h1", primary)
 		}
 		expectHostCount(c, 2, 2)
-		dialogue(c.Client(2), "INCR shared -> #2")
+		clustertest.Dialogue(c.Client(2), "INCR shared -> #2")
 	})
 }
 
 // A host that has lost its disk learns the list of hosts from the witness. The operator must be told that it has no keys.
 func TestTakeoverOnAnEmptyHostAnnouncesTheLossOfAllKeys(t *testing.T) {
-	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		c.Client(1).Expect("OK", "SET", "k", "v")
 		c.Stop(1)
 		c.Reinstall(1)
-		crash(c, 2)
+		clustertest.Crash(c, 2)
 		c.Start(1)
 		time.Sleep(10 * time.Second)
 		risk, err := c.Nodes[1].Takeover(c.T.Context(), false)
@@ -163,20 +154,20 @@ func TestTakeoverOnAnEmptyHostAnnouncesTheLossOfAllKeys(t *testing.T) {
 // Scripts that remove the missing host after a takeover keep working, and that removal is permanent.
 func TestRemovalAfterATakeover(t *testing.T) {
 	cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
-		crash(c, 1)
+		clustertest.Crash(c, 1)
 		time.Sleep(5 * time.Second)
 		if risk, err := c.Nodes[2].Takeover(c.T.Context(), false); err != nil || !strings.Contains(risk, "h1 is removed") {
 			t.Errorf("preview = %q, %v; want it to announce the removal of h1", risk, err)
 		}
-		takeOver(c, 2)
+		clustertest.TakeOver(c, 2)
 		if _, err := c.Nodes[2].RemoveHost(c.T.Context(), "h1"); err != nil {
 			t.Fatal(err)
 		}
 		c.Heal()
 		c.Start(1)
 		time.Sleep(10 * time.Second)
-		expectObstacle(c, 1, cache.ObstacleRemoved, "join --again")
-		expectLoadingHint(c, 1, "lateral join --again")
+		clustertest.ExpectObstacle(c, 1, cache.ObstacleRemoved, "join --again")
+		clustertest.ExpectLoadingHint(c, 1, "lateral join --again")
 	})
 }
 
@@ -188,7 +179,7 @@ func TestSidesThatHaveBothTakenOverStayApart(t *testing.T) {
 		for host := 1; host <= 2; host++ {
 			c.Start(host)
 			time.Sleep(5 * time.Second)
-			takeOver(c, host)
+			clustertest.TakeOver(c, host)
 			c.Client(host).Expect("OK", "SET", "side", fmt.Sprint(host))
 		}
 		c.Heal()
@@ -207,22 +198,22 @@ func TestSidesThatHaveBothTakenOverStayApart(t *testing.T) {
 // A majority that was set back to old images cannot know what it lacks. The host with the missing writes
 // saves them to a file before its full sync.
 func TestWritesThatThePrimaryLacksAreSaved(t *testing.T) {
-	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		c.Client(1).Expect("OK", "SET", "old", "1")
 		time.Sleep(2 * time.Second)
 		image := c.Disks[2].Clone()
 		c.Client(1).Expect("OK", "SET", "newer", "1")
 		time.Sleep(2 * time.Second)
-		crash(c, 1, 2, 3)
+		clustertest.Crash(c, 1, 2, 3)
 		c.Heal()
 		c.Disks[2] = image
 		c.Start(2)
 		c.Start(3)
 		time.Sleep(time.Minute)
-		dialogue(c.Client(2), "SET old 2 -> OK", "GET newer -> nil")
+		clustertest.Dialogue(c.Client(2), "SET old 2 -> OK", "GET newer -> nil")
 		c.Boot(1)
 		time.Sleep(5 * time.Second)
-		restoreOn(c, 1, "partition")
-		dialogue(c.Client(2), "MGET old newer -> [2 1]")
+		clustertest.RestoreOn(c, 1, "partition")
+		clustertest.Dialogue(c.Client(2), "MGET old newer -> [2 1]")
 	})
 }

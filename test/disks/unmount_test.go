@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package disks
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // When both hosts lose their volumes at about the same time, the primary does not hand over to a replica
@@ -19,7 +20,7 @@ import (
 func TestReadsContinueWhileAllDisksAreUnmounted(t *testing.T) {
 	for _, first := range []int{1, 2} {
 		t.Run(fmt.Sprint("disk ", first, " first"), func(t *testing.T) {
-			cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 				c.Client(1).Run("SET old value")
 				time.Sleep(5 * time.Second)
 				c.Disks[first].SetUnmounted(true)
@@ -31,14 +32,14 @@ func TestReadsContinueWhileAllDisksAreUnmounted(t *testing.T) {
 				c.Disks[3-first].SetUnmounted(true)
 				time.Sleep(10 * time.Second)
 				for host := 1; host <= 2; host++ {
-					dialogue(c.Client(host), "GET old -> value")
-					expectError(c.Client(host), "MISCONF", "SET", "old", "new")
+					clustertest.Dialogue(c.Client(host), "GET old -> value")
+					clustertest.ExpectError(c.Client(host), "MISCONF", "SET", "old", "new")
 					expectRemedyToMount(c, host)
 				}
 				c.Disks[1].SetUnmounted(false)
 				c.Disks[2].SetUnmounted(false)
 				time.Sleep(5 * time.Second)
-				dialogue(c.Client(2), "SET old new GET -> value")
+				clustertest.Dialogue(c.Client(2), "SET old new GET -> value")
 			})
 		})
 	}

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package disks
 
 import (
 	"fmt"
@@ -14,6 +14,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/restore"
@@ -83,8 +84,8 @@ func expectToWaitForDamage(c *cluster.Cluster, hosts ...int) {
 	c.T.Helper()
 	time.Sleep(2 * time.Minute)
 	for _, host := range hosts {
-		expectObstacle(c, host, cache.ObstacleDamaged, "lateral takeover")
-		dialogue(c.Client(host), "GET first -> -LOADING", "SET k v -> -LOADING")
+		clustertest.ExpectObstacle(c, host, cache.ObstacleDamaged, "lateral takeover")
+		clustertest.Dialogue(c.Client(host), "GET first -> -LOADING", "SET k v -> -LOADING")
 	}
 }
 
@@ -92,7 +93,7 @@ func expectToWaitForDamage(c *cluster.Cluster, hosts ...int) {
 func TestSingleHostWithDamagedFilesWaits(t *testing.T) {
 	for name, damage := range damages {
 		t.Run(name, func(t *testing.T) {
-			inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+			clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 				writeOrders(c, 1)
 				c.Stop(1)
 				damage(c, 1)
@@ -106,11 +107,11 @@ func TestSingleHostWithDamagedFilesWaits(t *testing.T) {
 				if risk, err := c.Nodes[1].Takeover(c.T.Context(), true); err != nil || !strings.Contains(risk, "damaged") {
 					t.Fatalf("Takeover = %q, %v; want a risk that mentions the damage", risk, err)
 				}
-				dialogue(c.Client(1), "EXISTS third -> #0", "SET later 1 -> OK")
+				clustertest.Dialogue(c.Client(1), "EXISTS third -> #0", "SET later 1 -> OK")
 				time.Sleep(time.Second)
 				c.Kill(1)
 				c.Boot(1)
-				dialogue(c.Client(1), "GET later -> 1")
+				clustertest.Dialogue(c.Client(1), "GET later -> 1")
 			})
 		})
 	}
@@ -118,31 +119,31 @@ func TestSingleHostWithDamagedFilesWaits(t *testing.T) {
 
 // Without its view, a host with damaged files does not found a new cluster either.
 func TestDamagedFilesFoundNoCluster(t *testing.T) {
-	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		writeOrders(c, 1)
 		c.Stop(1)
 		corruptLog(c, 1)
 		eachFile(c, 1, "view.json", vfs.FS.Remove)
 		c.Start(1)
 		expectToWaitForDamage(c, 1)
-		takeOver(c, 1)
-		expectContents(c.Client(1), "first=1")
+		clustertest.TakeOver(c, 1)
+		clustertest.ExpectContents(c.Client(1), "first=1")
 	})
 }
 
 func TestTornLastBlockIsNoDamage(t *testing.T) {
-	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		writeOrders(c, 1)
 		c.PowerFail(1)
 		resizeLog(c, 1, func(size int64) int64 { return size - 5 })
 		c.Boot(1)
-		dialogue(c.Client(1), "GET third -> 3")
+		clustertest.Dialogue(c.Client(1), "GET third -> 3")
 	})
 }
 
 // After a crash, a log that has lost acknowledged writes at its end does not pass for a torn write.
 func TestLogTruncatedAfterACrashIsDamage(t *testing.T) {
-	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		writeOrders(c, 1)
 		c.Kill(1)
 		damages["truncated"](c, 1)
@@ -156,7 +157,7 @@ func TestIntactPeerReplacesDamagedFiles(t *testing.T) {
 	for name, damage := range damages {
 		for _, how := range []string{"stopped", "crashed"} {
 			t.Run(name+"/"+how, func(t *testing.T) {
-				inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+				clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 					writeOrders(c, 1)
 					if how == "stopped" {
 						c.Stop(2)
@@ -167,14 +168,14 @@ func TestIntactPeerReplacesDamagedFiles(t *testing.T) {
 					damage(c, 1)
 					c.Start(1)
 					time.Sleep(2 * time.Minute)
-					dialogue(c.Client(1), "GET first -> -LOADING")
+					clustertest.Dialogue(c.Client(1), "GET first -> -LOADING")
 					c.Stop(1)
 					c.Boot(1, 2)
-					dialogue(c.Client(1), "DBSIZE -> #3")
+					clustertest.Dialogue(c.Client(1), "DBSIZE -> #3")
 					c.Stop(2)
 					c.Stop(1)
 					c.Boot(1)
-					dialogue(c.Client(1), "DBSIZE -> #3")
+					clustertest.Dialogue(c.Client(1), "DBSIZE -> #3")
 				})
 			})
 		}
@@ -183,7 +184,7 @@ func TestIntactPeerReplacesDamagedFiles(t *testing.T) {
 
 // An intact peer that lacks acknowledged writes replaces damaged files only by the operator's decision.
 func TestOutdatedPeerDoesNotReplaceDamagedFiles(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		writeOrders(c, 1)
 		c.Stop(2)
 		c.Client(1).Run("SET fourth 4")
@@ -195,14 +196,14 @@ func TestOutdatedPeerDoesNotReplaceDamagedFiles(t *testing.T) {
 		if _, err := c.Nodes[1].Takeover(c.T.Context(), true); !strings.Contains(fmt.Sprint(err), "h2 has intact files") {
 			t.Errorf("Takeover on the damaged host = %v, want a refusal that points to h2", err)
 		}
-		takeOver(c, 2)
+		clustertest.TakeOver(c, 2)
 		c.AwaitReady(1)
-		dialogue(c.Client(1), "DBSIZE -> #3")
+		clustertest.Dialogue(c.Client(1), "DBSIZE -> #3")
 	})
 }
 
 func TestTwoDamagedHostsWait(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		writeOrders(c, 1)
 		c.PowerFail(1, 2)
 		for host := 1; host <= 2; host++ {
@@ -210,29 +211,29 @@ func TestTwoDamagedHostsWait(t *testing.T) {
 			c.Start(host)
 		}
 		expectToWaitForDamage(c, 1, 2)
-		takeOver(c, 2)
+		clustertest.TakeOver(c, 2)
 		c.AwaitReady(1)
-		expectContents(c.Client(1), "first=1")
+		clustertest.ExpectContents(c.Client(1), "first=1")
 	})
 }
 
 // Only a restore of all databases ends the wait, because any other would serve a part of the damaged data.
 func TestRestoreReplacesDamagedFiles(t *testing.T) {
-	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		writeOrders(c, 1)
 		c.Stop(1)
 		corruptLog(c, 1)
 		c.Start(1)
 		expectToWaitForDamage(c, 1)
 		backup := []rdb.Entry{{Key: "saved", Value: rdb.Value{Text: "1"}}}
-		run := &importRun{host: 1, existing: importer.Merge, scope: &restore.Scope{}}
-		if _, err := run.load(c, backup); !strings.Contains(fmt.Sprint(err), "--replace") {
+		run := &clustertest.ImportRun{Host: 1, Existing: importer.Merge, Scope: &restore.Scope{}}
+		if _, err := run.Load(c, backup); !strings.Contains(fmt.Sprint(err), "--replace") {
 			t.Errorf("merging restore = %v, want a refusal that suggests --replace", err)
 		}
 		expectToWaitForDamage(c, 1)
-		run.existing = importer.Flush
-		run.mustLoad(c, backup)
-		expectContents(c.Client(1), "saved=1")
+		run.Existing = importer.Flush
+		run.MustLoad(c, backup)
+		clustertest.ExpectContents(c.Client(1), "saved=1")
 	})
 }
 
@@ -250,7 +251,7 @@ func TestDeletedFilesAreWrittenAgain(t *testing.T) {
 	for name, deleteFiles := range deletions {
 		for _, how := range []string{"stop", "crash"} {
 			t.Run(name+"/"+how, func(t *testing.T) {
-				inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+				clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 					c.Client(1).Run("SET before 1", "CONFIG SET maxmemory-policy allkeys-lfu")
 					purge(c)
 					c.Restart(1)
@@ -268,7 +269,7 @@ func TestDeletedFilesAreWrittenAgain(t *testing.T) {
 						c.Kill(1)
 					}
 					c.Boot(1)
-					expectContents(c.Client(1), "before=1; restarted=1")
+					clustertest.ExpectContents(c.Client(1), "before=1; restarted=1")
 					if got := c.Client(1).Do("CONFIG", "GET", "maxmemory-policy"); !strings.Contains(got, "allkeys-lfu") {
 						t.Errorf("maxmemory-policy after the restart = %s, want allkeys-lfu", got)
 					}
@@ -285,8 +286,8 @@ func TestDeletedFilesAreWrittenAgain(t *testing.T) {
 // of waiting for a host that is already running.
 func TestLostStateDirectoryIsReported(t *testing.T) {
 	for name, options := range map[string]cluster.Options{
-		"with a witness":    withSettings(3, map[int]string{3: "Witness=true"}),
-		"without a witness": withSettings(2, nil),
+		"with a witness":    clustertest.WithSettings(3, map[int]string{3: "Witness=true"}),
+		"without a witness": clustertest.WithSettings(2, nil),
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster.Run(t, options, func(c *cluster.Cluster) {
@@ -299,13 +300,13 @@ func TestLostStateDirectoryIsReported(t *testing.T) {
 				c.Start(1)
 				time.Sleep(time.Minute)
 				for host := range c.Nodes {
-					expectObstacle(c, host, cache.ObstacleDataLost, "h1 lost the state directory")
+					clustertest.ExpectObstacle(c, host, cache.ObstacleDataLost, "h1 lost the state directory")
 					if hosts := c.Nodes[host].Status().Order.Hosts; !hosts[0].DataLost {
 						t.Errorf("hosts of h%d = %+v, want DataLost for h1", host, hosts)
 					}
 				}
-				expectLoadingHint(c, 1, "h1 lost the state directory")
-				takeOver(c, 2)
+				clustertest.ExpectLoadingHint(c, 1, "h1 lost the state directory")
+				clustertest.TakeOver(c, 2)
 				c.AwaitReady(1)
 				c.Client(1).Expect("1", "GET", "orders")
 			})

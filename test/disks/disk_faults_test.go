@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package disks
 
 import (
 	"context"
@@ -11,42 +11,21 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
-	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
-	"lateral/internal/testutil/memfs"
+	"lateral/internal/testutil/clustertest"
 )
-
-var diskFaults = map[string]func(*memfs.Disk){
-	"hangs":   (*memfs.Disk).Hang,
-	"fails":   func(d *memfs.Disk) { d.SetFailure(syscall.EIO) },
-	"is full": fillDisk,
-}
-
-// fillDisk first lets the hosts finish the work of this instant, so that no write of theirs races with the fault.
-func fillDisk(d *memfs.Disk) {
-	synctest.Wait()
-	d.SetCapacity(1)
-}
-
-// reportsCode reports whether lateral status shows a problem or warning for a host.
-func reportsCode(c *cluster.Cluster, host int, code string) bool {
-	st := c.Nodes[host].Status()
-	verdict := health.Evaluate(&st, health.ReportOf(&st, health.Reasons(&st)))
-	return health.HasCode(verdict.Problems, code) || health.HasCode(verdict.Warnings, code)
-}
 
 // The cluster continues without a host whose disk is bad. That host is no longer in sync, so it cannot
 // replace the other hosts with its outdated files after a power failure.
 func TestOneBadDiskDoesNotStopWrites(t *testing.T) {
-	clusters := map[string]cluster.Options{"pair": {}, "witness": withSettings(3, map[int]string{3: "Witness=true"}), "three": {Hosts: 3}}
-	for faultName, fault := range diskFaults {
+	clusters := map[string]cluster.Options{"pair": {}, "witness": clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), "three": {Hosts: 3}}
+	for faultName, fault := range clustertest.DiskFaults {
 		for clusterName, options := range clusters {
 			for _, hosts := range [][2]int{{1, 1}, {1, 2}, {2, 1}, {2, 2}} {
 				bad, writer := hosts[0], hosts[1]
@@ -56,7 +35,7 @@ func TestOneBadDiskDoesNotStopWrites(t *testing.T) {
 						time.Sleep(3 * time.Second)
 						fault(c.Disks[bad])
 						began := time.Now()
-						dialogue(client, "INCR n -> #1", "INCR n -> #2")
+						clustertest.Dialogue(client, "INCR n -> #1", "INCR n -> #2")
 						c.Client(3-writer).Expect("#3", "INCR", "n")
 						if took := time.Since(began); took > 800*time.Millisecond {
 							t.Errorf("the writes took %v, want at most 800ms", took)
@@ -110,7 +89,7 @@ func TestEquallySlowDisksAreWaitedFor(t *testing.T) {
 				client.Run("INCR n")
 				time.Sleep(500 * time.Millisecond)
 			}
-			if got, want := reportsCode(c, 2, "slow-disk"), delay > syncTime; got != want {
+			if got, want := clustertest.ReportsCode(c, 2, "slow-disk"), delay > syncTime; got != want {
 				t.Errorf("syncs take %v: slow-disk is reported: %v, want %v", delay, got, want)
 			}
 		}
@@ -118,7 +97,7 @@ func TestEquallySlowDisksAreWaitedFor(t *testing.T) {
 			t.Errorf("view = %d, want it to stay %d", got, view)
 		}
 		time.Sleep(2 * time.Minute)
-		if reportsCode(c, 2, "slow-disk") {
+		if clustertest.ReportsCode(c, 2, "slow-disk") {
 			t.Error("slow-disk is still reported two minutes after the last write")
 		}
 	})
@@ -131,7 +110,7 @@ func TestWritesAreRefusedWhileAllDisksAreFull(t *testing.T) {
 				c.Client(1).Run("CONFIG SET appendfsync "+appendfsync, "SET k v")
 				time.Sleep(time.Second)
 				for _, disk := range c.Disks {
-					fillDisk(disk)
+					clustertest.FillDisk(disk)
 				}
 				synctest.Sleep(time.Second) // the hosts check their free space at this very instant
 				for host := range c.Nodes {
@@ -141,13 +120,13 @@ func TestWritesAreRefusedWhileAllDisksAreFull(t *testing.T) {
 							t.Errorf("%s, host %d of %d: %s = %s, want MISCONF", appendfsync, host, hosts, write, got)
 						}
 					}
-					dialogue(client, "GET k -> v", "DBSIZE -> #1", "EVAL return(redis.call('GET',KEYS[1])) 1 k -> v")
+					clustertest.Dialogue(client, "GET k -> v", "DBSIZE -> #1", "EVAL return(redis.call('GET',KEYS[1])) 1 k -> v")
 					region, _ := node.OfNode(c.Nodes[host].Node).Region("RespDB0")
 					if _, err := region.Execute(context.Background(), cache.Command{Op: cache.Remove, Key: "k"}, true); !errors.Is(err, cache.ErrDiskFault) {
 						t.Errorf("%s, host %d of %d: a Go program's removal = %v, want ErrDiskFault", appendfsync, host, hosts, err)
 					}
 				}
-				if !slices.ContainsFunc(c.Running(), func(host int) bool { return reportsCode(c, host, "writes-unstorable") }) {
+				if !slices.ContainsFunc(c.Running(), func(host int) bool { return clustertest.ReportsCode(c, host, "writes-unstorable") }) {
 					t.Errorf("%s, %d hosts: the status does not report the refused writes", appendfsync, hosts)
 				}
 
@@ -163,7 +142,7 @@ func TestWritesAreRefusedWhileAllDisksAreFull(t *testing.T) {
 // A write that is under way when the last disk fails cannot be refused any more. It waits for a disk,
 // while later writes are refused, and other keys can be read.
 func TestWriteUnderWayWaitsForADisk(t *testing.T) {
-	for name, fault := range diskFaults {
+	for name, fault := range clustertest.DiskFaults {
 		for _, writer := range []int{1, 2} {
 			cluster.Run(t, cluster.Options{}, func(c *cluster.Cluster) {
 				client := c.Client(writer)
@@ -181,8 +160,8 @@ func TestWriteUnderWayWaitsForADisk(t *testing.T) {
 				})
 				time.Sleep(15 * time.Second)
 				for host := range c.Nodes {
-					expectError(c.Client(host), "MISCONF", "SET", "k", "w")
-					expectError(c.Client(host), "MISCONF", "EVAL", "return 1", "0")
+					clustertest.ExpectError(c.Client(host), "MISCONF", "SET", "k", "w")
+					clustertest.ExpectError(c.Client(host), "MISCONF", "EVAL", "return 1", "0")
 					c.Client(host).Expect("v", "GET", "k")
 				}
 				time.Sleep(5 * time.Second)
@@ -198,11 +177,11 @@ func TestReadsContinueAfterARestartOnAFullDisk(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 1}, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET k v")
 		c.Stop(1)
-		fillDisk(c.Disks[1])
+		clustertest.FillDisk(c.Disks[1])
 		c.Boot(1)
 		time.Sleep(time.Second)
-		expectError(c.Client(1), "MISCONF", "SET", "k", "w")
-		dialogue(c.Client(1), "GET k -> v", "DBSIZE -> #1")
+		clustertest.ExpectError(c.Client(1), "MISCONF", "SET", "k", "w")
+		clustertest.Dialogue(c.Client(1), "GET k -> v", "DBSIZE -> #1")
 	})
 }
 
@@ -214,7 +193,7 @@ func TestStopWaitsUntilWritesAreSaved(t *testing.T) {
 	}{{1, 1, true}, {2, 2, true}, {2, 1, false}} {
 		runWithEverysec(t, cluster.Options{Hosts: test.hosts}, func(c *cluster.Cluster) {
 			for host := 1; host <= test.fullDisks; host++ {
-				fillDisk(c.Disks[host])
+				clustertest.FillDisk(c.Disks[host])
 			}
 			c.Client(1).Run("SET k " + strings.Repeat("x", 32<<10)) // too long for the log's padding
 			time.Sleep(time.Second)

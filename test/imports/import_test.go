@@ -2,13 +2,12 @@
 
 //go:build ci
 
-package resp_test
+package imports
 
 import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -22,6 +21,7 @@ import (
 	"lateral/internal/engine"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/respconn"
 	"lateral/internal/transfer/bulkload"
@@ -30,90 +30,17 @@ import (
 	"lateral/internal/transfer/restore"
 )
 
-const importedKeys = 3000 // in each of two databases
-
-func generation(value string) (entries []rdb.Entry) {
-	for i := range 2 * importedKeys {
-		entries = append(entries, rdb.Entry{Database: i / importedKeys, Key: fmt.Sprint("k", i%importedKeys), Value: rdb.Value{Text: value}})
-	}
-	return entries
-}
-
-// An importRun simulates one run of lateral import. The host defaults to 2.
-type importRun struct {
-	restores string
-	host     int
-	existing importer.Policy
-	evict    bool
-	scope    *restore.Scope
-	force    bool
-	waiting  func() // called while another import runs
-	midway   func() // called once, when some keys are stored and others are not
-	confirm  func(irreversible bool, effects ...string) error
-
-	conn      net.Conn
-	interrupt func()
-}
-
-func (r *importRun) load(c *cluster.Cluster, entries []rdb.Entry) (importer.Result, error) {
-	f, err := os.CreateTemp(c.Dir(), "")
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	defer f.Close()
-	w := rdb.NewWriter(f, rdb.Redis74, 0)
-	for i := range entries {
-		w.Write(&entries[i])
-	}
-	w.Close()
-	return r.loadFile(c, f)
-}
-
-func (r *importRun) loadFile(c *cluster.Cluster, f *os.File) (_ importer.Result, err error) {
-	if r.host == 0 {
-		r.host = 2
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	r.interrupt = cancel
-	r.conn, err = c.Dial(ctx, r.host, cluster.TrustedPort)
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	progress := func(p importer.Progress) {
-		if r.waiting != nil && p.Phase == importer.Waiting {
-			r.waiting()
-		}
-		if r.midway != nil && p.Phase == importer.Loading && p.Done > p.Total/3 && p.Done < p.Total {
-			r.midway()
-			r.midway = nil
-		}
-	}
-	result, err := importer.File(ctx, importer.Config{Target: r.conn, Existing: r.existing, Evict: r.evict, Scope: r.scope, Restores: r.restores, Confirm: r.confirm, Progress: progress, Note: func(string) {}}, f)
-	if r.midway != nil {
-		c.T.Fatalf("the import ended without calling midway: %v", err)
-	}
-	return result, err
-}
-
-func (r *importRun) mustLoad(c *cluster.Cluster, entries []rdb.Entry) {
-	c.T.Helper()
-	if _, err := r.load(c, entries); err != nil {
-		c.T.Fatal(err)
-	}
-}
-
 // withOldData runs a test on two persistent hosts whose databases 0 and 1 hold keys with the value "old". The link
 // between the hosts is slow, so that the test can act in the middle of an import.
 func withOldData(t *testing.T, settings string, test func(c *cluster.Cluster)) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
-		(&importRun{host: 1}).mustLoad(c, generation("old"))
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		(&clustertest.ImportRun{Host: 1}).MustLoad(c, clustertest.Generation("old"))
 		c.Delay(1, 2, 110*time.Millisecond)
 		c.Delay(2, 1, 110*time.Millisecond)
 		test(c)
 	}, func(c *cluster.Options) {
 		c.Hosts, c.Together, c.Map = 2, true, cluster.Same("0=A,1=B")
-		c.File = cluster.Same(orderedFile + "jcs.default.cacheattributes.Persist=true\n" + settings)
+		c.File = cluster.Same(clustertest.OrderedFile + "jcs.default.cacheattributes.Persist=true\n" + settings)
 	})
 }
 
@@ -132,9 +59,9 @@ const withCacheRegion = "jcs.region.B.cacheattributes.Mode=replicate\n"
 // seenIn returns "old" or "new" if a database has the full number of keys, and its first and last keys have that
 // value. Otherwise it returns "-LOADING" or the unexpected reply.
 func seenIn(client *respconn.Conn, database int) string {
-	reply := client.Try(fmt.Sprint("SELECT ", database), "MULTI", "DBSIZE", fmt.Sprint("MGET k0 k", importedKeys-1), "EXEC")
+	reply := client.Try(fmt.Sprint("SELECT ", database), "MULTI", "DBSIZE", fmt.Sprint("MGET k0 k", clustertest.ImportedKeys-1), "EXEC")
 	for _, value := range []string{"old", "new"} {
-		if reply == fmt.Sprintf("[#%d [%s %s]]", importedKeys, value, value) {
+		if reply == fmt.Sprintf("[#%d [%s %s]]", clustertest.ImportedKeys, value, value) {
 			return value
 		}
 	}
@@ -200,7 +127,7 @@ func TestImportShowsOldOrNewData(t *testing.T) {
 			t.Run(strings.Fields(mode)[0]+" "+name, func(t *testing.T) {
 				withOldData(t, "jcs.region.B.cacheattributes.Mode="+mode+"\n", func(c *cluster.Cluster) {
 					defer observe(c, 1, 2)()
-					(&importRun{existing: existing}).mustLoad(c, generation("new"))
+					(&clustertest.ImportRun{Existing: existing}).MustLoad(c, clustertest.Generation("new"))
 					expectGeneration(c, "new")
 				})
 			})
@@ -215,11 +142,11 @@ func TestBlockedPopWaitsForTheWholeImport(t *testing.T) {
 			go func() {
 				item := worker.Try("SELECT 1", "BLPOP queue 0")
 				store, _ := c.Nodes[1].Store("B")
-				taken <- fmt.Sprint(item, store.Len() >= importedKeys)
+				taken <- fmt.Sprint(item, store.Len() >= clustertest.ImportedKeys)
 			}()
 			time.Sleep(time.Second)
 			queue := rdb.Entry{Database: 1, Key: "queue", Value: rdb.Value{Kind: rdb.List, Members: []rdb.Member{{Name: "job"}}}}
-			(&importRun{existing: importer.Flush}).mustLoad(c, append([]rdb.Entry{queue}, generation("new")...))
+			(&clustertest.ImportRun{Existing: importer.Flush}).MustLoad(c, append([]rdb.Entry{queue}, clustertest.Generation("new")...))
 			if got := <-taken; got != "[queue job]true" {
 				c.T.Errorf("%s: BLPOP reply and import completeness = %s, want [queue job]true", mode, got)
 			}
@@ -229,20 +156,20 @@ func TestBlockedPopWaitsForTheWholeImport(t *testing.T) {
 
 func TestImportInPlaceOutlastsItsCommand(t *testing.T) {
 	t.Parallel()
-	for name, fault := range map[string]func(*cluster.Cluster, *importRun){
-		"Ctrl-C":           func(_ *cluster.Cluster, r *importRun) { r.interrupt() },
-		"kill -9":          func(_ *cluster.Cluster, r *importRun) { r.conn.Close() },
-		"stop of its host": func(c *cluster.Cluster, _ *importRun) { c.Stop(2) },
-		"loss of the other": func(c *cluster.Cluster, _ *importRun) {
+	for name, fault := range map[string]func(*cluster.Cluster, *clustertest.ImportRun){
+		"Ctrl-C":           func(_ *cluster.Cluster, r *clustertest.ImportRun) { r.Interrupt() },
+		"kill -9":          func(_ *cluster.Cluster, r *clustertest.ImportRun) { r.Conn.Close() },
+		"stop of its host": func(c *cluster.Cluster, _ *clustertest.ImportRun) { c.Stop(2) },
+		"loss of the other": func(c *cluster.Cluster, _ *clustertest.ImportRun) {
 			wasPrimary := c.AwaitPrimary() == 1
-			crash(c, 1)
+			clustertest.Crash(c, 1)
 			time.Sleep(5 * time.Second)
 			if wasPrimary {
-				takeOver(c, 2)
+				clustertest.TakeOver(c, 2)
 			}
 		},
-		"restart of the other": func(c *cluster.Cluster, _ *importRun) { c.Kill(1); c.Start(1) },
-		"cut": func(c *cluster.Cluster, _ *importRun) {
+		"restart of the other": func(c *cluster.Cluster, _ *clustertest.ImportRun) { c.Kill(1); c.Start(1) },
+		"cut": func(c *cluster.Cluster, _ *clustertest.ImportRun) {
 			c.Isolate(1)
 			time.Sleep(bulkload.LeaseTime / 3)
 			c.Heal()
@@ -252,9 +179,9 @@ func TestImportInPlaceOutlastsItsCommand(t *testing.T) {
 			withOldData(t, "", func(c *cluster.Cluster) {
 				crowd(c)
 				defer observe(c, 1, 2)()
-				r := &importRun{existing: importer.Flush}
-				r.midway = func() { fault(c, r) }
-				r.load(c, generation("new"))
+				r := &clustertest.ImportRun{Existing: importer.Flush}
+				r.Midway = func() { fault(c, r) }
+				r.Load(c, clustertest.Generation("new"))
 				// The load takes two round trips for each small piece, and their number varies.
 				time.Sleep(3 * bulkload.LeaseTime)
 				for waits := 0; waits < 10 && seenIn(c.Client(c.Running()[0]), 0) == "-LOADING"; waits++ {
@@ -271,7 +198,7 @@ func TestImportInPlaceOutlastsItsCommand(t *testing.T) {
 // callback is not enough, because it does not wait for replication.
 func awaitPartOfImport(c *cluster.Cluster, host int) {
 	for range 1000 {
-		if keys := regionOn(c, host, "A").Len(); keys > 1 && keys < importedKeys { // one key is the import's own marker
+		if keys := clustertest.RegionOn(c, host, "A").Len(); keys > 1 && keys < clustertest.ImportedKeys { // one key is the import's own marker
 			return
 		}
 		time.Sleep(time.Millisecond)
@@ -284,12 +211,12 @@ func TestCrashDuringAnImportInPlace(t *testing.T) {
 		t.Run(remedy, func(t *testing.T) {
 			withOldData(t, "", func(c *cluster.Cluster) {
 				crowd(c)
-				r := &importRun{existing: importer.Flush}
-				r.midway = func() {
+				r := &clustertest.ImportRun{Existing: importer.Flush}
+				r.Midway = func() {
 					awaitPartOfImport(c, 1)
 					c.Kill(2)
 				}
-				if result, err := r.load(c, generation("new")); err == nil || !result.Changed {
+				if result, err := r.Load(c, clustertest.Generation("new")); err == nil || !result.Changed {
 					c.T.Fatalf("import = %+v, %v; want an error and Changed", result, err)
 				}
 				time.Sleep(2 * bulkload.LeaseTime)
@@ -310,7 +237,7 @@ func TestCrashDuringAnImportInPlace(t *testing.T) {
 				}
 				switch remedy {
 				case "repeat":
-					(&importRun{host: 1, existing: importer.Merge}).mustLoad(c, generation("new"))
+					(&clustertest.ImportRun{Host: 1, Existing: importer.Merge}).MustLoad(c, clustertest.Generation("new"))
 					expectGeneration(c, "new")
 				case "go back":
 					saved, err := os.Open(filepath.Join(c.Dir(), "h2", "import", restore.PreviousFile))
@@ -318,7 +245,7 @@ func TestCrashDuringAnImportInPlace(t *testing.T) {
 						c.T.Fatal(err)
 					}
 					defer saved.Close()
-					r.loadFile(c, saved)
+					r.LoadFile(c, saved)
 					expectGeneration(c, "old")
 				default:
 					if got := c.Client(1).Try("LATERAL.IMPORT ABANDON", "GET k0"); got != "new" {
@@ -331,7 +258,7 @@ func TestCrashDuringAnImportInPlace(t *testing.T) {
 }
 
 func TestImportThatDoesNotFitChangesNothing(t *testing.T) {
-	large := generation(strings.Repeat("v", 1000))
+	large := clustertest.Generation(strings.Repeat("v", 1000))
 	for want, settings := range map[string]string{
 		"the maxmemory of h1 leaves":     "",
 		"MaxObjects=3000, and would get": "jcs.region.B.cacheattributes.MaxObjects=3000\n",
@@ -340,13 +267,13 @@ func TestImportThatDoesNotFitChangesNothing(t *testing.T) {
 		withOldData(t, settings, func(c *cluster.Cluster) {
 			c.Nodes[1].SetMaxMemory(8 << 20)
 			for _, existing := range []importer.Policy{importer.Flush, importer.Merge} {
-				result, err := (&importRun{existing: existing, evict: true}).load(c, append(large, rdb.Entry{Database: 1, Key: "more"}))
+				result, err := (&clustertest.ImportRun{Existing: existing, Evict: true}).Load(c, append(large, rdb.Entry{Database: 1, Key: "more"}))
 				if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Contains(text, "undone") || result.Changed {
 					c.T.Errorf("import = %+v, %v; want no change and the error %s", result, err, want)
 				}
 				expectGeneration(c, "old")
 			}
-			(&importRun{existing: importer.Merge}).mustLoad(c, generation("new"))
+			(&clustertest.ImportRun{Existing: importer.Merge}).MustLoad(c, clustertest.Generation("new"))
 			expectGeneration(c, "new")
 		})
 	}
@@ -358,7 +285,7 @@ func TestImportRefusesAListOverTheLimit(t *testing.T) {
 	lab.Long(t)
 	withOldData(t, "jcs.region.B.cacheattributes.Mode=replicate\n", func(c *cluster.Cluster) {
 		list := rdb.Entry{Database: 1, Key: "list", Value: rdb.Value{Kind: rdb.List, Members: make([]rdb.Member, 1_800_000)}}
-		_, err := (&importRun{existing: importer.Flush}).load(c, []rdb.Entry{list})
+		_, err := (&clustertest.ImportRun{Existing: importer.Flush}).Load(c, []rdb.Entry{list})
 		if want := `key "list" of database 1: `; !strings.HasPrefix(fmt.Sprint(err), want) {
 			c.T.Errorf("import error = %v, want prefix %q", err, want)
 		}
@@ -370,8 +297,8 @@ func TestImportThatFailsMidwayIsUndone(t *testing.T) {
 	for _, existing := range []importer.Policy{importer.Flush, importer.Merge} {
 		withOldData(t, withCacheRegion, func(c *cluster.Cluster) {
 			defer observe(c, 1, 2)()
-			r := &importRun{existing: existing, midway: func() { c.Nodes[2].SetMaxMemory(8 << 20) }}
-			result, err := r.load(c, generation(strings.Repeat("v", 1000)))
+			r := &clustertest.ImportRun{Existing: existing, Midway: func() { c.Nodes[2].SetMaxMemory(8 << 20) }}
+			result, err := r.Load(c, clustertest.Generation(strings.Repeat("v", 1000)))
 			if !strings.Contains(fmt.Sprint(err), "undone") || result.Changed {
 				c.T.Errorf("import = %+v, %v; want it to be undone", result, err)
 			}
@@ -394,8 +321,8 @@ func TestImportsTakeTurnsDuringWrites(t *testing.T) {
 				}
 			})
 			running.Go(func() {
-				shard := generation("new")[(host-1)*importedKeys:][:importedKeys]
-				if _, err := (&importRun{host: host, existing: importer.Merge}).load(c, shard); err != nil {
+				shard := clustertest.Generation("new")[(host-1)*clustertest.ImportedKeys:][:clustertest.ImportedKeys]
+				if _, err := (&clustertest.ImportRun{Host: host, Existing: importer.Merge}).Load(c, shard); err != nil {
 					c.T.Error(err)
 				}
 			})
@@ -414,9 +341,9 @@ func TestImportMeasuresAsTheRegionDoes(t *testing.T) {
 	t.Parallel()
 	kinds := []rdb.Kind{rdb.String, rdb.Hash, rdb.List, rdb.Set, rdb.SortedSet}
 	for _, kind := range kinds[:lab.Count(2, len(kinds))] {
-		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 			random := rand.New(rand.NewPCG(1, uint64(kind)))
-			entries := generation("v")[:importedKeys]
+			entries := clustertest.Generation("v")[:clustertest.ImportedKeys]
 			for i := range entries {
 				e := &entries[i]
 				e.Kind, e.Text = kind, strings.Repeat("v", random.IntN(300))
@@ -427,29 +354,29 @@ func TestImportMeasuresAsTheRegionDoes(t *testing.T) {
 					e.Expires = time.Now().Add(time.Hour).UnixMilli() + 1000*int64(i)
 				}
 			}
-			r, small := &importRun{existing: importer.Flush}, c.Nodes[1].Node
-			makeCache(c)
+			r, small := &clustertest.ImportRun{Existing: importer.Flush}, c.Nodes[1].Node
+			clustertest.MakeCache(c)
 			small.SetMaxMemory(1 << 30)
-			r.mustLoad(c, entries)
+			r.MustLoad(c, entries)
 			m := small.Memory()
 			full := m.Data * m.Limit / m.DataLimit
 			small.SetMaxMemory(full * 5 / 4)
-			r.mustLoad(c, entries)
+			r.MustLoad(c, entries)
 			small.SetMaxMemory(full * 99 / 100)
-			if _, err := r.load(c, entries); !strings.HasPrefix(fmt.Sprint(err), "the data needs") {
+			if _, err := r.Load(c, entries); !strings.HasPrefix(fmt.Sprint(err), "the data needs") {
 				c.T.Errorf("kind %d: import error = %v, want a refusal for lack of memory", kind, err)
 			}
-			r.evict = true
-			r.mustLoad(c, entries)
-			if got := c.Client(1).Try(`EVAL "return #redis.call('KEYS', '*[02468]')" 0`); got != fmt.Sprint("#", importedKeys/2) {
-				c.T.Errorf("kind %d: %s keys without a TTL, want %d", kind, got, importedKeys/2)
+			r.Evict = true
+			r.MustLoad(c, entries)
+			if got := c.Client(1).Try(`EVAL "return #redis.call('KEYS', '*[02468]')" 0`); got != fmt.Sprint("#", clustertest.ImportedKeys/2) {
+				c.T.Errorf("kind %d: %s keys without a TTL, want %d", kind, got, clustertest.ImportedKeys/2)
 			}
 		})
 	}
 }
 
 func TestOnlyTheLocalSocketTakesFiles(t *testing.T) {
-	inOrderedCluster(t, 1, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 1, func(c *cluster.Cluster) {
 		if got := c.Client(1).Try("LATERAL.IMPORT PART x"); !strings.Contains(got, "only lateral import") {
 			c.T.Errorf("LATERAL.IMPORT PART from an ordinary client = %s, want a refusal", got)
 		}
@@ -463,14 +390,14 @@ func TestImportThatIsInterruptedEarlyChangesNothing(t *testing.T) {
 			if err != nil {
 				c.T.Fatal(err)
 			}
-			r := &importRun{existing: importer.Flush}
-			r.waiting = func() {
-				r.interrupt()
+			r := &clustertest.ImportRun{Existing: importer.Flush}
+			r.Waiting = func() {
+				r.Interrupt()
 				if killed {
-					r.conn.Close()
+					r.Conn.Close()
 				}
 			}
-			if result, err := r.load(c, generation("new")); err == nil || result.Changed {
+			if result, err := r.Load(c, clustertest.Generation("new")); err == nil || result.Changed {
 				c.T.Errorf("import = %+v, %v; want an error and no change", result, err)
 			}
 			other.Release()
@@ -504,10 +431,10 @@ func TestImporterOutwaitsAnotherImport(t *testing.T) {
 }
 
 func TestImportContinuesWithoutAFailedHost(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
 		replicas := c.Replicas()
 		c.Isolate(replicas[1])
-		(&importRun{host: replicas[0]}).mustLoad(c, generation("new"))
+		(&clustertest.ImportRun{Host: replicas[0]}).MustLoad(c, clustertest.Generation("new"))
 		c.Heal()
 		c.AwaitReady(replicas[1])
 		expectGeneration(c, "new")
@@ -515,7 +442,7 @@ func TestImportContinuesWithoutAFailedHost(t *testing.T) {
 }
 
 func TestChangedGrowsWithEachWrite(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		client, last := c.Client(2), ""
 		for _, write := range []string{"SET k 1", "INCR k", "EXPIRE k 100", "PERSIST k", "DEL k; HSET k a 1", "EXPIRE k 100", "PERSIST k",
 			"HEXPIRE k 100 FIELDS 1 a", "HPERSIST k FIELDS 1 a", "EXPIRE k 100", "HSET k b 1", "PERSIST k"} {
@@ -532,16 +459,16 @@ func TestChangedGrowsWithEachWrite(t *testing.T) {
 func TestReplicaThatMissedAnImportInPlaceIsNotRefused(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
 		primary, replica := c.AwaitPrimary(), c.Replicas()[0]
-		(&importRun{host: primary}).mustLoad(c, generation("old"))
+		(&clustertest.ImportRun{Host: primary}).MustLoad(c, clustertest.Generation("old"))
 		crowd(c)
 		delayLinks(c, 110*time.Millisecond)
-		r := &importRun{host: primary, existing: importer.Flush, midway: func() { c.Kill(replica) }}
-		r.mustLoad(c, generation("new"))
+		r := &clustertest.ImportRun{Host: primary, Existing: importer.Flush, Midway: func() { c.Kill(replica) }}
+		r.MustLoad(c, clustertest.Generation("new"))
 		delayLinks(c, 0)
 		c.Start(replica)
 		c.AwaitReady(replica)
 		expectGeneration(c, "new")
-		expectNoLine(c, "cannot hold the data")
+		clustertest.ExpectNoLine(c, "cannot hold the data")
 		if log := c.Nodes[replica].Log(); !strings.Contains(log, "has missed keys of an import") {
 			t.Errorf("the replica's log does not show that it lacked the stage:\n%s", log)
 		}

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package takeovers
 
 import (
 	"errors"
@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,24 +21,9 @@ import (
 	"lateral/internal/cluster/secret"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/lab"
 )
-
-// crash isolates hosts before killing them, so that their peers cannot tell the crash from a partition.
-func crash(c *cluster.Cluster, hosts ...int) {
-	for _, host := range hosts {
-		c.Isolate(host)
-		c.Kill(host)
-	}
-}
-
-func expectObstacle(c *cluster.Cluster, host int, obstacle, named string) {
-	c.T.Helper()
-	why := fmt.Sprint(c.Nodes[host].Ready())
-	if got := c.Nodes[host].Status().Order.Obstacle; got != obstacle || !strings.Contains(why, named) {
-		c.T.Errorf("h%d has the obstacle %q and says %q; want %q and %q", host, got, why, obstacle, named)
-	}
-}
 
 func TestMajorityOutlastsAFailingPrimary(t *testing.T) {
 	faults := map[string]func(c *cluster.Cluster){
@@ -57,7 +41,7 @@ func TestMajorityOutlastsAFailingPrimary(t *testing.T) {
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, withSettings(3, map[int]string{2: "Witness=true"}), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.WithSettings(3, map[int]string{2: "Witness=true"}), func(c *cluster.Cluster) {
 				c.Client(1).Expect("#1", "INCR", "n")
 				fault(c)
 				c.Heal()
@@ -69,17 +53,17 @@ func TestMajorityOutlastsAFailingPrimary(t *testing.T) {
 }
 
 func TestRebootKeepsTheVote(t *testing.T) {
-	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		c.Client(1).Expect("#1", "INCR", "n")
 		c.Stop(3)
-		crash(c, 1)
+		clustertest.Crash(c, 1)
 		c.Start(3)
 		c.Client(2).Expect("#2", "INCR", "n")
 	})
 }
 
 func TestLastOfThree(t *testing.T) {
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 		c.Stop(1)
 		c.Stop(2)
 		c.Restart(3)
@@ -90,20 +74,20 @@ func TestLastOfThree(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		c.Kill(2)
 		time.Sleep(time.Minute)
-		expectObstacle(c, 3, cache.ObstacleNoMajority, "waiting for h1")
-		takeOver(c, 3)
+		clustertest.ExpectObstacle(c, 3, cache.ObstacleNoMajority, "waiting for h1")
+		clustertest.TakeOver(c, 3)
 		c.Client(3).Expect("#2", "INCR", "n")
 	})
 }
 
 func TestStartingHostWaitsForItsPartner(t *testing.T) {
-	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(2, nil), func(c *cluster.Cluster) {
 		c.Kill(2)
 		c.Client(1).Expect("#1", "INCR", "orders")
 		c.Stop(1)
 		c.Start(2)
 		time.Sleep(lab.Count(4*time.Minute, 10*time.Minute)) // beyond MemberTimeout
-		expectObstacle(c, 2, cache.ObstacleNoMajority, "waiting for h1")
+		clustertest.ExpectObstacle(c, 2, cache.ObstacleNoMajority, "waiting for h1")
 		c.Boot(1)
 		time.Sleep(5 * time.Second)
 		c.Client(2).Expect("1", "GET", "orders")
@@ -112,7 +96,7 @@ func TestStartingHostWaitsForItsPartner(t *testing.T) {
 
 func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
 	for _, first := range []int{1, 2} {
-		cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.WithSettings(2, nil), func(c *cluster.Cluster) {
 			c.Client(1).Run("CONFIG SET appendfsync everysec")
 			c.Disks[1].SetCapacity(c.Disks[1].Used())
 			c.Client(1).Run(slices.Repeat([]string{"INCR orders"}, 1000)...)
@@ -122,7 +106,7 @@ func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
 			c.Disks[1].SetCapacity(0)
 			c.Start(first)
 			time.Sleep(lab.Count(4*time.Minute, 10*time.Minute)) // beyond MemberTimeout
-			expectObstacle(c, first, []string{1: cache.ObstacleLacksWrites, 2: cache.ObstacleOutdated}[first], fmt.Sprint("h", 3-first))
+			clustertest.ExpectObstacle(c, first, []string{1: cache.ObstacleLacksWrites, 2: cache.ObstacleOutdated}[first], fmt.Sprint("h", 3-first))
 			c.Boot(3 - first)
 			c.Client(1).Expect("1000", "GET", "orders")
 		})
@@ -130,7 +114,7 @@ func TestHostWithAFullDiskReplacesNoCopy(t *testing.T) {
 }
 
 func TestDiskFreedBeforeStopDoesNotBlockRestart(t *testing.T) {
-	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(2, nil), func(c *cluster.Cluster) {
 		c.Client(1).Run("CONFIG SET appendfsync everysec")
 		c.Disks[1].SetCapacity(c.Disks[1].Used())
 		c.Client(1).Run(slices.Repeat([]string{"INCR n"}, 1000)...)
@@ -148,7 +132,7 @@ func TestDiskFreedBeforeStopDoesNotBlockRestart(t *testing.T) {
 // A primary restarts from outdated data files without noticing, because its membership file
 // (view.json) is current. If it has accepted no write since, its peer's newer data must win.
 func TestOutdatedPrimaryWithoutWritesStepsDown(t *testing.T) {
-	cluster.Run(t, withSettings(2, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(2, nil), func(c *cluster.Cluster) {
 		c.Client(1).Run("SET orders 6")
 		time.Sleep(time.Second)
 		old, service := c.Disks[1].Clone(), c.Nodes[1].Status().Service
@@ -171,17 +155,17 @@ func TestOutdatedPrimaryWithoutWritesStepsDown(t *testing.T) {
 }
 
 func TestHangingDiskCastsNoVote(t *testing.T) {
-	cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 		c.Disks[2].Hang()
 		defer c.Disks[2].Repair()
 		before := c.Nodes[1].Status().Order.View
-		crash(c, 3)
+		clustertest.Crash(c, 3)
 		time.Sleep(10 * time.Second)
 		st := c.Nodes[1].Status().Order
 		if st.View != before || st.Obstacle != cache.ObstacleNoMajority {
 			t.Errorf("status = %+v, want the old view and no quorum, since h2 cannot persist its vote", st)
 		}
-		takeOver(c, 1)
+		clustertest.TakeOver(c, 1)
 		c.Client(2).Expect("#1", "INCR", "n")
 	})
 }
@@ -190,7 +174,7 @@ func TestSlowDisksStillElect(t *testing.T) {
 	const ms = time.Millisecond
 	for _, delays := range [][2]time.Duration{{150 * ms, 150 * ms}, {400 * ms, 400 * ms}, {0, 600 * ms}, {600 * ms, 0}} {
 		t.Run(fmt.Sprint(delays), func(t *testing.T) {
-			cluster.Run(t, withSettings(3, nil), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.WithSettings(3, nil), func(c *cluster.Cluster) {
 				c.Disks[2].SetDelay(delays[0])
 				c.Disks[3].SetDelay(delays[1])
 				c.Kill(1)
@@ -210,13 +194,13 @@ func TestPrimaryWithAnotherSecretIsNotDead(t *testing.T) {
 	}
 	cluster.Run(t, cluster.Options{Uninvited: true, File: file}, func(c *cluster.Cluster) {
 		c.Client(2).Expect("#1", "INCR", "orders")
-		crash(c, 1)
+		clustertest.Crash(c, 1)
 		time.Sleep(5 * time.Second)
 		secrets[1] = secret.New()
 		c.Heal()
 		c.Start(1)
 		time.Sleep(lab.Count(70*time.Second, 5*time.Minute)) // kept short, because each virtual second costs several handshakes
-		expectObstacle(c, 2, cache.ObstacleNoMajority, "refuses this host")
+		clustertest.ExpectObstacle(c, 2, cache.ObstacleNoMajority, "refuses this host")
 	})
 }
 
@@ -258,7 +242,7 @@ func runPods(t *testing.T, lines string, test func(c *cluster.Cluster, publish f
 func TestPodsWithNewAddressesAreNoClones(t *testing.T) {
 	for _, originalsListed := range []bool{false, true} {
 		runPods(t, "", func(c *cluster.Cluster, publish func(...int)) {
-			crash(c, 1, 2, 3)
+			clustertest.Crash(c, 1, 2, 3)
 			c.Disks[11], c.Disks[12] = c.Disks[1], c.Disks[2]
 			publish(11, 12)
 			if originalsListed {
@@ -268,7 +252,7 @@ func TestPodsWithNewAddressesAreNoClones(t *testing.T) {
 			c.Start(12)
 			time.Sleep(35 * time.Second)
 			if originalsListed {
-				expectObstacle(c, 11, cache.ObstacleNoMajority, "waiting for pod3")
+				clustertest.ExpectObstacle(c, 11, cache.ObstacleNoMajority, "waiting for pod3")
 			} else {
 				c.Client(11).Expect("#2", "INCR", "n")
 			}
@@ -284,7 +268,7 @@ func TestAbsenceFromDNSAllowsNoTakeover(t *testing.T) {
 		c.Isolate(alone)
 		publish(alone)
 		time.Sleep(3 * time.Minute)
-		expectObstacle(c, alone, cache.ObstacleNoMajority, "waiting for pod")
+		clustertest.ExpectObstacle(c, alone, cache.ObstacleNoMajority, "waiting for pod")
 		c.Client(primary).Expect("#2", "INCR", "n")
 	})
 }
@@ -292,13 +276,13 @@ func TestAbsenceFromDNSAllowsNoTakeover(t *testing.T) {
 func TestSidecarsNeedATakeoverAfterLosingMostPods(t *testing.T) {
 	runPods(t, "jcs.default.cacheattributes.Persist=false\n", func(c *cluster.Cluster, publish func(...int)) {
 		survivor := c.AwaitPrimary()
-		crash(c, c.Replicas()...)
+		clustertest.Crash(c, c.Replicas()...)
 		publish(survivor, 4, 5)
 		c.Start(4)
 		c.Start(5)
 		time.Sleep(2 * time.Minute)
-		expectObstacle(c, survivor, cache.ObstacleNoMajority, "waiting for pod")
-		takeOver(c, survivor)
+		clustertest.ExpectObstacle(c, survivor, cache.ObstacleNoMajority, "waiting for pod")
+		clustertest.TakeOver(c, survivor)
 		c.AwaitReady(4)
 		c.Client(4).Expect("#2", "INCR", "n")
 	})
@@ -313,9 +297,9 @@ func TestUnrelatedHistoryReplacesNothing(t *testing.T) {
 		c.Client(3).Run(slices.Repeat([]string{"INCR cache"}, 200)...)
 		c.Heal()
 		time.Sleep(time.Minute)
-		expectObstacle(c, 3, cache.ObstacleUnrelated, "join --again")
-		dialogue(c.Client(3), "GET cache -> -LOADING")
-		dialogue(c.Client(2), "GET order -> 1", "GET cache -> nil")
+		clustertest.ExpectObstacle(c, 3, cache.ObstacleUnrelated, "join --again")
+		clustertest.Dialogue(c.Client(3), "GET cache -> -LOADING")
+		clustertest.Dialogue(c.Client(2), "GET order -> 1", "GET cache -> nil")
 		if hosts := c.Nodes[1].Status().Order.Hosts; len(hosts) != 2 {
 			t.Errorf("hosts = %+v, want only the original two", hosts)
 		}

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package disks
 
 import (
 	"fmt"
@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
@@ -18,7 +19,7 @@ import (
 func withBystander(file, mapping string) func(*cluster.Options) {
 	return func(c *cluster.Options) {
 		c.File = func(host int) string { return map[bool]string{true: file, false: mergingFile}[host == 3] }
-		c.Map = func(host int) string { return map[bool]string{true: mapping, false: orderedMap}[host == 3] }
+		c.Map = func(host int) string { return map[bool]string{true: mapping, false: clustertest.OrderedMap}[host == 3] }
 	}
 }
 
@@ -30,29 +31,29 @@ func expectMissing(c *cluster.Cluster, host int, member string) {
 }
 
 func TestSmallPeerWithoutFiles(t *testing.T) {
-	inOrderedCluster(t, 3, func(c *cluster.Cluster) {
-		inDatabase(c, 1, "3").Run("SET early 1")
+	clustertest.InOrderedCluster(t, 3, func(c *cluster.Cluster) {
+		clustertest.InDatabase(c, 1, "3").Run("SET early 1")
 		time.Sleep(time.Second)
 		c.Stop(2)
 		for i := range 20 {
-			inDatabase(c, 1+i%2*2, "3").Run(fmt.Sprintf("SET key%d 1", i))
+			clustertest.InDatabase(c, 1+i%2*2, "3").Run(fmt.Sprintf("SET key%d 1", i))
 		}
 		time.Sleep(time.Second)
 		c.Stop(1)
 		c.Boot(2)
 		expectMissing(c, 2, "h1/lateral")
-		inDatabase(c, 2, "3").Run("SET late 1")
+		clustertest.InDatabase(c, 2, "3").Run("SET late 1")
 		c.Stop(3)
 		c.Boot(1)
 		time.Sleep(3 * time.Second)
 		for host := range c.Nodes {
-			inDatabase(c, host, "3").Expect("#22", "DBSIZE")
+			clustertest.InDatabase(c, host, "3").Expect("#22", "DBSIZE")
 		}
-	}, withBystander(strings.ReplaceAll(mergingFile, "Persist=true", "Persist=false")+"jcs.region.Rep.cacheattributes.MaxObjects=4\n", orderedMap))
+	}, withBystander(strings.ReplaceAll(mergingFile, "Persist=true", "Persist=false")+"jcs.region.Rep.cacheattributes.MaxObjects=4\n", clustertest.OrderedMap))
 }
 
 func TestStaleHostWaitsForALaterMember(t *testing.T) {
-	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+	clustertest.InBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 		on(1).Run("SET session 1", "SET kept 1")
 		c.Stop(2)
 		c.Boot(3)
@@ -73,7 +74,7 @@ func TestStaleHostWaitsForALaterMember(t *testing.T) {
 		c.Boot(3)
 		time.Sleep(3 * time.Second)
 		for host := range c.Nodes {
-			expectContents(on(host), "kept=1")
+			clustertest.ExpectContents(on(host), "kept=1")
 			if said := persistenceOf(c, host).Warnings; len(said) > 0 {
 				c.T.Errorf("warnings on h%d = %s, want none", host, said)
 			}
@@ -97,15 +98,15 @@ func TestEmptyHostSaysWhatItsSourceLacks(t *testing.T) {
 // A set member that was removed while a host was down must not reappear when that host restarts. Merging the host's
 // old copy writes to the set, and a write may purge the member's tombstone.
 func TestMemberRemovedJustBeforeAReturn(t *testing.T) {
-	inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+	clustertest.InBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 		for pause := time.Duration(0); pause < 4*time.Second; pause += 500 * time.Millisecond {
 			on(1).Run("SADD set kept gone")
 			c.Stop(2)
 			on(1).Run("SREM set gone")
 			time.Sleep(pause)
 			c.Boot(2)
-			expectContents(on(1), "set=kept")
-			expectContents(on(2), "set=kept")
+			clustertest.ExpectContents(on(1), "set=kept")
+			clustertest.ExpectContents(on(2), "set=kept")
 		}
 	})
 }
@@ -113,12 +114,12 @@ func TestMemberRemovedJustBeforeAReturn(t *testing.T) {
 func TestBriefLinkKeepsKeyWithExtendedTTL(t *testing.T) {
 	for _, lasts := range []time.Duration{120, 170, 220} {
 		inMergingCluster(t, 2, func(c *cluster.Cluster) {
-			inDatabase(c, 1, "3").Run("SET session 1 EX 10")
+			clustertest.InDatabase(c, 1, "3").Run("SET session 1 EX 10")
 			c.Stop(1)
-			inDatabase(c, 2, "3").Run("EXPIRE session 9000")
+			clustertest.InDatabase(c, 2, "3").Run("EXPIRE session 9000")
 			c.Stop(2)
 			c.Boot(1)
-			inDatabase(c, 1, "3").Run("SET other 1")
+			clustertest.InDatabase(c, 1, "3").Run("SET other 1")
 			time.Sleep(2 * time.Minute)
 			c.Delay(1, 2, 25*time.Millisecond)
 			c.Delay(2, 1, 25*time.Millisecond)
@@ -127,7 +128,7 @@ func TestBriefLinkKeepsKeyWithExtendedTTL(t *testing.T) {
 			c.Kill(2)
 			time.Sleep(10 * time.Second)
 			c.Boot(2)
-			expectContents(inDatabase(c, 2, "3"), "other=1; session=1")
+			clustertest.ExpectContents(clustertest.InDatabase(c, 2, "3"), "other=1; session=1")
 		})
 	}
 }
@@ -138,7 +139,7 @@ func TestIndirectMergeKeepsKeyWithExtendedTTL(t *testing.T) {
 	for name, restarts := range map[string]bool{"in its files": true, "by the running process": false} {
 		t.Run(name, func(t *testing.T) {
 			inMergingCluster(t, 3, func(c *cluster.Cluster) {
-				inDatabase(c, 1, "3").Run("SET session 1 EX 100")
+				clustertest.InDatabase(c, 1, "3").Run("SET session 1 EX 100")
 				time.Sleep(time.Second)
 				c.Stop(1)
 				c.Stop(2)
@@ -146,7 +147,7 @@ func TestIndirectMergeKeepsKeyWithExtendedTTL(t *testing.T) {
 					c.Stop(3)
 					c.Boot(3)
 				}
-				inDatabase(c, 3, "3").Run("EXPIRE session 9000")
+				clustertest.InDatabase(c, 3, "3").Run("EXPIRE session 9000")
 				if restarts {
 					c.Stop(3)
 				}
@@ -154,23 +155,23 @@ func TestIndirectMergeKeepsKeyWithExtendedTTL(t *testing.T) {
 				c.Partition(2, 3)
 				time.Sleep(2 * time.Minute)
 				c.Boot(1, 2)
-				inDatabase(c, 1, "3").Run("SET early 1")
+				clustertest.InDatabase(c, 1, "3").Run("SET early 1")
 				time.Sleep(time.Second)
 				if restarts {
 					c.Start(3)
 				} else {
-					inDatabase(c, 3, "3").Run("SET late 1")
+					clustertest.InDatabase(c, 3, "3").Run("SET late 1")
 				}
 				c.Partition(1, 2)
 				c.Net.Heal(cluster.Addr(2), cluster.Addr(3))
 				time.Sleep(20 * time.Second)
-				inDatabase(c, 1, "3").Run("SET apart 1")
+				clustertest.InDatabase(c, 1, "3").Run("SET apart 1")
 				c.Net.Heal(cluster.Addr(1), cluster.Addr(3))
 				time.Sleep(20 * time.Second)
 				c.Heal()
 				time.Sleep(time.Minute)
 				for host := range c.Nodes {
-					inDatabase(c, host, "3").Expect("1", "GET", "session")
+					clustertest.InDatabase(c, host, "3").Expect("1", "GET", "session")
 				}
 			})
 		})

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package takeovers
 
 import (
 	"fmt"
@@ -12,41 +12,24 @@ import (
 
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
-// maxPause is the longest that a command may wait on a surviving host, with the default settings.
-const maxPause = 800 * time.Millisecond
-
-func witnessed() cluster.Options { return withSettings(3, map[int]string{3: "Witness=true"}) }
-
-// afterStartup lets the time pass in which a host that has just started keeps its predecessor's promise.
-func afterStartup() { time.Sleep(3 * time.Second) }
-
-// silence cuts a host off for long enough to be suspected, but too briefly for its links to close.
-func silence(c *cluster.Cluster, host int, meanwhile func()) {
-	began := time.Now()
-	c.Isolate(host)
-	meanwhile()
-	time.Sleep(time.Until(began.Add(900 * time.Millisecond)))
-	c.Heal()
-	time.Sleep(3 * time.Second)
-}
-
 func TestNoCommandWaitsLongForADeadHost(t *testing.T) {
 	commands := []string{"INCR n", "GET n", "PUBLISH c hello", "SUBSCRIBE other", "CLIENT LIST", "SCRIPT LOAD return", `EVAL "redis.call('publish','c','x')" 0`}
-	for name, options := range map[string]cluster.Options{"witness": witnessed(), "three hosts": {Hosts: 3}} {
+	for name, options := range map[string]cluster.Options{"witness": clustertest.PairWithWitness(), "three hosts": {Hosts: 3}} {
 		for dead := 1; dead <= 2; dead++ {
 			for _, command := range commands {
 				t.Run(fmt.Sprintf("%s/h%d/%s", name, dead, command), func(t *testing.T) {
 					cluster.Run(t, options, func(c *cluster.Cluster) {
-						afterStartup()
-						subscriberAt(c, dead)
+						clustertest.AfterStartup()
+						clustertest.SubscriberAt(c, dead)
 						survivor := c.Client(3 - dead)
 						c.Isolate(dead)
 						for range 2 {
-							if reply, took := timed(survivor, command); took > maxPause || strings.HasPrefix(reply, "-") {
-								t.Errorf("%s = %.60q after %v, want success within %v", command, reply, took, maxPause)
+							if reply, took := clustertest.Timed(survivor, command); took > clustertest.MaxPause || strings.HasPrefix(reply, "-") {
+								t.Errorf("%s = %.60q after %v, want success within %v", command, reply, took, clustertest.MaxPause)
 							}
 						}
 					})
@@ -57,12 +40,12 @@ func TestNoCommandWaitsLongForADeadHost(t *testing.T) {
 }
 
 func TestDownAfterDelaysTheFailover(t *testing.T) {
-	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 		two := c.Client(2)
 		two.Expect("OK", "CONFIG", "SET", "down-after", "4s")
-		afterStartup()
+		clustertest.AfterStartup()
 		c.Isolate(1)
-		if _, took := timed(two, "INCR n"); took < 3500*time.Millisecond || took > 4*time.Second+maxPause {
+		if _, took := clustertest.Timed(two, "INCR n"); took < 3500*time.Millisecond || took > 4*time.Second+clustertest.MaxPause {
 			t.Errorf("the write waited for %v, want about 4s", took)
 		}
 		for _, bad := range []string{"100ms", "21s", "500", "never"} {
@@ -77,7 +60,7 @@ func TestDownAfterDelaysTheFailover(t *testing.T) {
 func TestLinkTimeoutOfAFileKeepsItsMeaning(t *testing.T) {
 	for timeout, want := range map[string]time.Duration{"5s": 2 * time.Second, "10s": 4 * time.Second} {
 		line := "LinkTimeout=" + timeout + "\n"
-		cluster.Run(t, withSettings(2, map[int]string{1: line, 2: line}), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.WithSettings(2, map[int]string{1: line, 2: line}), func(c *cluster.Cluster) {
 			if got := c.Nodes[2].Status().Order.DownAfter; got != want {
 				t.Errorf("DownAfter with LinkTimeout=%s is %v, want %v", timeout, got, want)
 			}
@@ -87,20 +70,20 @@ func TestLinkTimeoutOfAFileKeepsItsMeaning(t *testing.T) {
 
 func TestFalseSuspicionKeepsSubscribers(t *testing.T) {
 	for silent := 1; silent <= 2; silent++ {
-		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-			afterStartup()
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+			clustertest.AfterStartup()
 			other := 3 - silent
-			far, near, publisher := subscriberAt(c, silent), subscriberAt(c, other), c.Client(other)
+			far, near, publisher := clustertest.SubscriberAt(c, silent), clustertest.SubscriberAt(c, other), c.Client(other)
 			late := c.Client(other)
-			silence(c, silent, func() {
+			clustertest.Silence(c, silent, func() {
 				late.Run("SUBSCRIBE c")
 				publisher.Run("PUBLISH c during")
 			})
 			c.Client(silent).Run("PUBLISH c after")
 			for _, text := range []string{"during", "after"} {
-				expectMessage(far, text)
-				expectMessage(near, text)
-				expectMessage(late, text)
+				clustertest.ExpectMessage(far, text)
+				clustertest.ExpectMessage(near, text)
+				clustertest.ExpectMessage(late, text)
 			}
 		})
 	}
@@ -109,19 +92,19 @@ func TestFalseSuspicionKeepsSubscribers(t *testing.T) {
 // A light host publishes through the primary, also while another host is suspected.
 func TestFalseSuspicionKeepsTheSubscribersOfALightHostsMessages(t *testing.T) {
 	for _, silent := range []int{2, 4} {
-		withLights(t, 2, func(c *cluster.Cluster) {
-			afterStartup()
-			subscribers, publisher := []*respconn.Conn{subscriberAt(c, 1), subscriberAt(c, 2), subscriberAt(c, 4)}, c.Client(3)
-			silence(c, silent, func() {
-				if _, took := timed(publisher, "PUBLISH c first", "PUBLISH c second"); took > maxPause {
-					t.Errorf("PUBLISH waited for %v, want at most %v", took, maxPause)
+		clustertest.WithLights(t, 2, func(c *cluster.Cluster) {
+			clustertest.AfterStartup()
+			subscribers, publisher := []*respconn.Conn{clustertest.SubscriberAt(c, 1), clustertest.SubscriberAt(c, 2), clustertest.SubscriberAt(c, 4)}, c.Client(3)
+			clustertest.Silence(c, silent, func() {
+				if _, took := clustertest.Timed(publisher, "PUBLISH c first", "PUBLISH c second"); took > clustertest.MaxPause {
+					t.Errorf("PUBLISH waited for %v, want at most %v", took, clustertest.MaxPause)
 				}
 			})
 			publisher.Run("PUBLISH c last")
 			for _, s := range subscribers {
-				expectMessage(s, "first")
-				expectMessage(s, "second")
-				expectMessage(s, "last")
+				clustertest.ExpectMessage(s, "first")
+				clustertest.ExpectMessage(s, "second")
+				clustertest.ExpectMessage(s, "last")
 			}
 		})
 	}
@@ -130,18 +113,18 @@ func TestFalseSuspicionKeepsTheSubscribersOfALightHostsMessages(t *testing.T) {
 // The message of a script that is undone and repeated arrives once.
 func TestUndoneMessageIsPublishedOnce(t *testing.T) {
 	for _, script := range []string{"redis.call('INCR','n') redis.call('PUBLISH','c','once')", "redis.call('PUBLISH','c','once')"} {
-		cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-			afterStartup()
-			subscribers, publisher := []*respconn.Conn{subscriberAt(c, 1), subscriberAt(c, 2)}, c.Client(1)
-			silence(c, 1, func() {
+		cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+			clustertest.AfterStartup()
+			subscribers, publisher := []*respconn.Conn{clustertest.SubscriberAt(c, 1), clustertest.SubscriberAt(c, 2)}, c.Client(1)
+			clustertest.Silence(c, 1, func() {
 				publisher.Send("EVAL", script, "1", "n")
 				c.Client(2).Run("SET k v")
 			})
-			expectReplies(publisher, "nil")
+			clustertest.ExpectReplies(publisher, "nil")
 			publisher.Run("PUBLISH c last")
 			for _, s := range subscribers {
-				expectMessage(s, "once")
-				expectMessage(s, "last")
+				clustertest.ExpectMessage(s, "once")
+				clustertest.ExpectMessage(s, "last")
 			}
 		})
 	}
@@ -151,9 +134,9 @@ func TestUndoneMessageIsPublishedOnce(t *testing.T) {
 // subscriber has missed a message, and must be disconnected.
 func TestSubscriberThatASuspectedHostOverlookedIsDisconnected(t *testing.T) {
 	cluster.Run(t, cluster.Options{Hosts: 3}, func(c *cluster.Cluster) {
-		afterStartup()
+		clustertest.AfterStartup()
 		c.Partition(2, 3)
-		subscriber := subscriberAt(c, 2)
+		subscriber := clustertest.SubscriberAt(c, 2)
 		c.Client(3).Run("PUBLISH c missed")
 		c.Heal()
 		time.Sleep(time.Second)
@@ -164,20 +147,20 @@ func TestSubscriberThatASuspectedHostOverlookedIsDisconnected(t *testing.T) {
 }
 
 func TestFalseSuspicionKeepsALightHostsCache(t *testing.T) {
-	withLights(t, 1, func(c *cluster.Cluster) {
+	clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 		one, light := c.Client(1), c.Client(3)
 		one.Run("MSET kept 1 changed 1")
-		expectLocal(c, light, "1", "GET kept")
-		expectLocal(c, light, "1", "GET changed")
-		silence(c, 3, func() {
-			if _, took := timed(one, "SET changed 2"); took > maxPause {
-				t.Errorf("the write waited for %v, want at most %v", took, maxPause)
+		clustertest.ExpectLocal(c, light, "1", "GET kept")
+		clustertest.ExpectLocal(c, light, "1", "GET changed")
+		clustertest.Silence(c, 3, func() {
+			if _, took := clustertest.Timed(one, "SET changed 2"); took > clustertest.MaxPause {
+				t.Errorf("the write waited for %v, want at most %v", took, clustertest.MaxPause)
 			}
 		})
-		if reply, took := timed(light, "GET kept"); reply != "1" || took > 0 {
+		if reply, took := clustertest.Timed(light, "GET kept"); reply != "1" || took > 0 {
 			t.Errorf("GET kept = %q after %v, want 1 from the cache", reply, took)
 		}
-		expectLocal(c, light, "2", "GET changed")
+		clustertest.ExpectLocal(c, light, "2", "GET changed")
 	})
 }
 
@@ -197,7 +180,7 @@ func TestReplicaStaysReadyWhileThePrimaryIsBrieflySilent(t *testing.T) {
 }
 
 func TestStatusReportsRepeatedFalseSuspicions(t *testing.T) {
-	for name, options := range map[string]cluster.Options{"pair": {}, "witness": witnessed()} {
+	for name, options := range map[string]cluster.Options{"pair": {}, "witness": clustertest.PairWithWitness()} {
 		cluster.Run(t, options, func(c *cluster.Cluster) {
 			remedy := func() string {
 				st := c.Nodes[1].Status()
@@ -208,12 +191,12 @@ func TestStatusReportsRepeatedFalseSuspicions(t *testing.T) {
 				}
 				return ""
 			}
-			afterStartup()
+			clustertest.AfterStartup()
 			for i := range 3 {
 				if got := remedy(); got != "" {
 					t.Errorf("%s: status reports %q after %d false suspicions", name, got, i)
 				}
-				silence(c, 2, func() {})
+				clustertest.Silence(c, 2, func() {})
 			}
 			if blamed := c.Nodes[2].Status().Order.FalseSuspicions; len(blamed) > 0 {
 				t.Errorf("%s: the host that was cut off reports %+v, want no false suspicions", name, blamed)
@@ -224,7 +207,7 @@ func TestStatusReportsRepeatedFalseSuspicions(t *testing.T) {
 			}
 			c.Client(2).Run(command)
 			view := c.Nodes[1].Status().Order.View
-			silence(c, 2, func() {})
+			clustertest.Silence(c, 2, func() {})
 			if got, now := remedy(), c.Nodes[1].Status().Order.View; got != "" || now != view {
 				t.Errorf("%s: after %q, status reports %q, and the view went from %d to %d", name, command, got, view, now)
 			}
@@ -234,12 +217,12 @@ func TestStatusReportsRepeatedFalseSuspicions(t *testing.T) {
 
 // Workers on a host that was only silent keep waiting, and get the jobs when their host is back.
 func TestSuspectedHostsWorkersKeepWaiting(t *testing.T) {
-	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 		worker := c.Client(2)
 		worker.Send("BRPOP", "q", "0")
-		settle()
-		silence(c, 2, func() { c.Client(1).Expect("#1", "LPUSH", "q", "job") })
-		expectReplies(worker, "[q job]")
+		clustertest.Settle()
+		clustertest.Silence(c, 2, func() { c.Client(1).Expect("#1", "LPUSH", "q", "job") })
+		clustertest.ExpectReplies(worker, "[q job]")
 	})
 }
 
@@ -247,8 +230,8 @@ func TestSuspectedHostsWorkersKeepWaiting(t *testing.T) {
 // and its clients notice nothing but the pause.
 func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
 	writes := map[string]string{"INCR n": "#12", "RPUSH list old": "#3", "DEL gone": "#1", "RENAME from to": "OK", "HSET new f v": "#1"}
-	cluster.Run(t, witnessed(), func(c *cluster.Cluster) {
-		afterStartup()
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+		clustertest.AfterStartup()
 		one, two, tracking := c.Client(1), c.Client(2), c.Client(1)
 		two.Run("CONFIG SET notify-keyspace-events Kl", "MSET n 1 gone 1 from 1 untouched 1 spared 1", "RPUSH list first")
 		events := c.Client(1)
@@ -259,7 +242,7 @@ func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
 			pending[write] = c.Client(1)
 		}
 		pipeline, script := c.Client(1), c.Client(1)
-		silence(c, 1, func() {
+		clustertest.Silence(c, 1, func() {
 			fmt.Fprint(pipeline, "SADD s a\r\nSADD s b\r\nECHO between\r\nMULTI\r\nINCR m\r\nEXEC\r\nSCARD s\r\n")
 			for write, conn := range pending {
 				conn.Send(strings.Fields(write)...)
@@ -268,15 +251,15 @@ func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
 			script.Send("EVAL", "return redis.call('EXISTS',KEYS[1]) == 0 and redis.call('DEL',KEYS[2])", "2", "other", "spared")
 			two.Run("INCRBY n 10", "RPUSH list new", "RPUSH other item")
 		})
-		expectPrimary(c, 2)
+		clustertest.ExpectPrimary(c, 2)
 		for write, want := range writes {
 			if got := pending[write].Receive(); got != want {
 				t.Errorf("%s on the deposed primary = %s, want %s", write, got, want)
 			}
 		}
-		expectReplies(pipeline, "#1", "#1", "between", "OK", "QUEUED", "[#1]", "#2")
-		expectReplies(script, "nil")
-		if !orderOf(c.Nodes[1]).Reads.HasLease() {
+		clustertest.ExpectReplies(pipeline, "#1", "#1", "between", "OK", "QUEUED", "[#1]", "#2")
+		clustertest.ExpectReplies(script, "nil")
+		if !clustertest.OrderOf(c.Nodes[1]).Reads.HasLease() {
 			t.Fatal("the deposed primary has no lease, want it back in sync")
 		}
 		for _, conn := range []*respconn.Conn{one, two} {
@@ -284,21 +267,21 @@ func TestFalselySuspectedPrimaryRewinds(t *testing.T) {
 			conn.Expect("[first new old]", "LRANGE", "list", "0", "-1")
 		}
 		// A full sync would have cleared the client's cache, and disconnected the subscriber.
-		expectWakings(tracking, 0, "the rewind")
-		expectReplies(events, "[message __keyspace@0__:other rpush]")
+		clustertest.ExpectWakings(tracking, 0, "the rewind")
+		clustertest.ExpectReplies(events, "[message __keyspace@0__:other rpush]")
 	})
 }
 
 // A replica that dies while nobody writes has acknowledged the whole log. The primary must not take that for a replica that
 // has caught up, and wait for it again.
 func TestWriteAfterAQuietFailoverDoesNotWait(t *testing.T) {
-	for name, options := range map[string]cluster.Options{"pair": {}, "witness": witnessed()} {
+	for name, options := range map[string]cluster.Options{"pair": {}, "witness": clustertest.PairWithWitness()} {
 		cluster.Run(t, options, func(c *cluster.Cluster) {
-			afterStartup()
+			clustertest.AfterStartup()
 			one := c.Client(1)
 			c.Isolate(2)
-			time.Sleep(maxPause)
-			if _, took := timed(one, "INCR n"); took > 100*time.Millisecond {
+			time.Sleep(clustertest.MaxPause)
+			if _, took := clustertest.Timed(one, "INCR n"); took > 100*time.Millisecond {
 				t.Errorf("%s: the write waited for %v, want no wait for the dead replica", name, took)
 			}
 		})

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package takeovers
 
 import (
 	"fmt"
@@ -13,6 +13,7 @@ import (
 
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/memfs"
 )
 
@@ -122,7 +123,7 @@ func TestReadBehindAWriteOutlastsTheLease(t *testing.T) {
 		c.Delay(1, 2, 400*time.Millisecond)
 		for round := range 20 {
 			began := time.Now()
-			expectLast(client, "[k]", "SET k v", "KEYS *")
+			clustertest.ExpectLast(client, "[k]", "SET k v", "KEYS *")
 			if took := time.Since(began); took > 2*time.Second {
 				t.Fatalf("round %d took %v, want at most 2s", round, took)
 			}
@@ -134,7 +135,7 @@ func TestReadBehindAWriteOutlastsTheLease(t *testing.T) {
 func TestLastReplicaStaysAlthoughSlow(t *testing.T) {
 	for name, lines := range map[string]string{"witness": "Witness=true", "ephemeral": "Ephemeral=true"} {
 		t.Run(name, func(t *testing.T) {
-			cluster.Run(t, withSettings(3, map[int]string{3: lines}), func(c *cluster.Cluster) {
+			cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: lines}), func(c *cluster.Cluster) {
 				starve(c, 2)
 				meanWrite(c, 1, 6*time.Second)
 				expectRoles(c, 1, "Pc!c")
@@ -211,7 +212,7 @@ func TestRoleThatMakesHostsSlowMovesEverMoreRarely(t *testing.T) {
 
 func TestPrimaryWithLongPausesLeavesTheOtherReady(t *testing.T) {
 	for hosts, roles := range map[int]string{2: "c!P", 3: "c!Pc"} {
-		cluster.Run(t, withSettings(hosts, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+		cluster.Run(t, clustertest.WithSettings(hosts, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 			c.Client(2).Run("CONFIG SET down-after 2s")
 			time.Sleep(time.Second) // until the hosts have renewed their leases
 			c.Throttle(1, 100*time.Millisecond, 800*time.Millisecond)
@@ -231,7 +232,7 @@ func TestPrimaryWithLongPausesLeavesTheOtherReady(t *testing.T) {
 }
 
 func TestFailoverOnRequest(t *testing.T) {
-	cluster.Run(t, withSettings(4, map[int]string{4: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(4, map[int]string{4: "Witness=true"}), func(c *cluster.Cluster) {
 		operator, worker := c.Client(2), c.Client(1)
 		worker.Send("BLPOP", "jobs", "0")
 		operator.Run("INCR n")
@@ -297,7 +298,7 @@ func TestPrimaryWithAFailingDiskStepsDown(t *testing.T) {
 
 // A primary with slow links steps down. The cluster is idle at first, so only heartbeats reveal the problem.
 func TestPrimaryWithBadLinksStepsDown(t *testing.T) {
-	cluster.Run(t, withSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
+	cluster.Run(t, clustertest.WithSettings(3, map[int]string{3: "Witness=true"}), func(c *cluster.Cluster) {
 		c.Delay(1, 2, 600*time.Millisecond)
 		c.Delay(1, 3, 600*time.Millisecond)
 		time.Sleep(15 * time.Second)
@@ -313,13 +314,13 @@ func TestSlowLightHostLosesItsLease(t *testing.T) {
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			withLights(t, 1, func(c *cluster.Cluster) {
+			clustertest.WithLights(t, 1, func(c *cluster.Cluster) {
 				writer, reader, delayed := c.Client(2), c.Client(3), 0
 				fault(c)
 				for began := time.Now(); time.Since(began) < 40*time.Second; {
-					count, took := timed(writer, "INCR n")
+					count, took := clustertest.Timed(writer, "INCR n")
 					reader.Expect(count[1:], "GET", "n")
-					if took > 2*roundTrip && time.Since(began) > 30*time.Second {
+					if took > 2*clustertest.RoundTrip && time.Since(began) > 30*time.Second {
 						delayed++
 					}
 					time.Sleep(23 * time.Millisecond)
@@ -331,7 +332,7 @@ func TestSlowLightHostLosesItsLease(t *testing.T) {
 				c.Throttle(3, 0, 0)
 				c.Delay(3, 1, cluster.Hop)
 				time.Sleep(40 * time.Second)
-				expectLocal(c, reader, "nil", "GET other")
+				clustertest.ExpectLocal(c, reader, "nil", "GET other")
 			})
 		})
 	}

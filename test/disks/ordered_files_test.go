@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package resp_test
+//go:build ci
+
+package disks
 
 import (
 	"strings"

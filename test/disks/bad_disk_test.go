@@ -1,6 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package resp_test
+//go:build ci
+
+package disks
 
 import (
 	"fmt"
@@ -10,6 +12,7 @@ import (
 
 	"lateral/internal/cluster/invitation"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 func TestFullDisksStillVote(t *testing.T) {
@@ -19,7 +22,7 @@ func TestFullDisksStillVote(t *testing.T) {
 		}
 		c.Kill(1)
 		time.Sleep(3 * time.Second)
-		dialogue(c.Client(2), "GET n -> nil")
+		clustertest.Dialogue(c.Client(2), "GET n -> nil")
 		if why := c.Nodes[3].Status().Order.Unsaved; why != "" {
 			t.Errorf("the vote is not on disk: %s", why)
 		}
@@ -37,7 +40,7 @@ func TestVoteThatIsNotStoredDoesNotCount(t *testing.T) {
 		}
 		c.Disks[3].SetFailure(nil)
 		time.Sleep(6 * time.Second)
-		dialogue(c.Client(2), "INCR n -> #1")
+		clustertest.Dialogue(c.Client(2), "INCR n -> #1")
 	})
 }
 
@@ -51,7 +54,7 @@ func TestRestartWhilePeerDiskFails(t *testing.T) {
 			c.Stop(stopped)
 			c.Start(stopped)
 			time.Sleep(6 * time.Second)
-			dialogue(c.Client(stopped), "INCR n -> #1")
+			clustertest.Dialogue(c.Client(stopped), "INCR n -> #1")
 			c.Disks[failing].SetFailure(nil)
 		})
 	}

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package disks
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // syncTime is the simulated duration of an fsync. A write that does not wait for one is far faster.
@@ -42,7 +43,7 @@ func restartAlone(c *cluster.Cluster, host int) {
 }
 
 func TestSoleCopySurvivesAPowerCut(t *testing.T) {
-	for name, options := range map[string]cluster.Options{"pair": {}, "witness": withSettings(3, map[int]string{3: "Witness=true"})} {
+	for name, options := range map[string]cluster.Options{"pair": {}, "witness": clustertest.WithSettings(3, map[int]string{3: "Witness=true"})} {
 		t.Run(name, func(t *testing.T) {
 			runWithEverysec(t, options, func(c *cluster.Cluster) {
 				slowDisks(c)
@@ -135,7 +136,7 @@ func TestSoleCopyWaitsForASlowSync(t *testing.T) {
 	runWithEverysec(t, cluster.Options{}, func(c *cluster.Cluster) {
 		c.Stop(2)
 		c.Disks[1].SetDelay(3 * time.Second)
-		dialogue(c.Client(1), "INCR n -> #1", "INCR n -> #2")
+		clustertest.Dialogue(c.Client(1), "INCR n -> #1", "INCR n -> #2")
 		c.PowerFail(1)
 		c.Disks[1].SetDelay(0)
 		c.Boot(1, 2)

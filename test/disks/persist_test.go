@@ -2,14 +2,13 @@
 
 //go:build ci
 
-package resp_test
+package disks
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -18,37 +17,16 @@ import (
 	"lateral/internal/app/node"
 	"lateral/internal/base/cache"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/testutil/respconn"
 )
 
-const persistentFile = "jcs.default.cacheattributes.Persist=true\n" + orderedFile
-
-func inPersistentCluster(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
-	inOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(persistentFile) })
-}
-
 // mergingFile replaces the ordered regions with replicated regions, so that an outdated host can start without a
 // primary.
-var mergingFile = strings.ReplaceAll(persistentFile, "Mode=ordered", "Mode=replicate")
+var mergingFile = strings.ReplaceAll(clustertest.PersistentFile, "Mode=ordered", "Mode=replicate")
 
 func inMergingCluster(t *testing.T, hosts int, test func(c *cluster.Cluster)) {
-	inOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(mergingFile) })
-}
-
-// inBothModes runs a test twice on a persistent cluster: with Mode=ordered and with Mode=replicate. The function on
-// connects to a host and selects the database under test.
-func inBothModes(t *testing.T, hosts int, test func(c *cluster.Cluster, on func(host int) *respconn.Conn)) {
-	for mode, database := range map[string]string{"ordered": "0", "replicated": "3"} {
-		t.Run(mode, func(t *testing.T) {
-			inPersistentCluster(t, hosts, func(c *cluster.Cluster) {
-				test(c, func(host int) *respconn.Conn {
-					client := c.Client(host)
-					client.Expect("OK", "SELECT", database)
-					return client
-				})
-			})
-		})
-	}
+	clustertest.InOrderedCluster(t, hosts, test, func(c *cluster.Options) { c.File = cluster.Same(mergingFile) })
 }
 
 func persistenceOf(c *cluster.Cluster, host int) *cache.PersistenceStatus {
@@ -72,39 +50,6 @@ func purge(c *cluster.Cluster) {
 	}
 }
 
-// contentsOf returns the selected database as a sorted list of the form "key=value; key=value".
-func contentsOf(c *respconn.Conn) string {
-	c.T.Helper()
-	sorted := func(reply string) string {
-		words := strings.Fields(strings.Trim(reply, "[]{}"))
-		slices.Sort(words)
-		return strings.Join(words, " ")
-	}
-	var lines []string
-	for _, key := range strings.Fields(sorted(c.Words("KEYS *"))) {
-		request := map[string]string{"string": "GET %s", "hash": "HGETALL %s", "set": "SMEMBERS %s", "zset": "ZRANGE %s 0 -1 WITHSCORES",
-			"list": "LRANGE %s 0 -1", "stream": "XRANGE %s - +"}
-		kind := c.Words("TYPE " + key)
-		value := c.Words(fmt.Sprintf(request[kind], key))
-		if kind == "hash" || kind == "set" {
-			value = sorted(value)
-		}
-		lines = append(lines, key+"="+value)
-	}
-	return strings.Join(lines, "; ")
-}
-
-func expectContents(c *respconn.Conn, want string) {
-	c.T.Helper()
-	if got := contentsOf(c); got != want {
-		c.T.Errorf("the database has\n%s\nand should have\n%s", got, want)
-	}
-}
-
-var everyType = []string{"SET text 1", "INCRBY text 41", "SET gone 1", "DEL gone", "HSET hash a 1 b 2", "HDEL hash a", "SADD set a b c", "SREM set b",
-	"ZADD zset 1 a 2 b", "ZINCRBY zset 5 a", "RPUSH list a b c", "LPOP list", "RPUSH refilled a", "LPOP refilled", "RPUSH refilled b",
-	"XADD stream 1-1 f v", "RPUSH replaced a", "SET replaced text", "RPUSH emptied a", "RPOP emptied"}
-
 //ci:race
 func TestDataOutlastsAnyStop(t *testing.T) {
 	stops := map[string]func(c *cluster.Cluster){
@@ -127,13 +72,13 @@ func TestDataOutlastsAnyStop(t *testing.T) {
 	}
 	for name, stop := range stops {
 		t.Run(name, func(t *testing.T) {
-			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+			clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 				want := map[string]string{}
 				for _, database := range []string{"0", "2", "3"} {
 					client := c.Client(2)
 					client.Run("SELECT "+database, "SET flushed 1", "FLUSHDB")
-					client.Run(everyType...)
-					want[database] = contentsOf(client)
+					client.Run(clustertest.EveryType...)
+					want[database] = clustertest.ContentsOf(client)
 				}
 				stop(c)
 				c.Boot(2, 1)
@@ -141,7 +86,7 @@ func TestDataOutlastsAnyStop(t *testing.T) {
 					for host := 2; host > 0 && (host == 2 || database != "2"); host-- {
 						client := c.Client(host)
 						client.Run("SELECT " + database)
-						expectContents(client, contents)
+						clustertest.ExpectContents(client, contents)
 					}
 				}
 			})
@@ -150,24 +95,24 @@ func TestDataOutlastsAnyStop(t *testing.T) {
 }
 
 func TestTTLsCountTheTimeOff(t *testing.T) {
-	inBothModes(t, 1, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+	clustertest.InBothModes(t, 1, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 		on(1).Run("SET short 1 EX 100", "SET long 1 EX 1000", "SADD prolonged a", "EXPIRE prolonged 2", "EXPIRE prolonged 1000",
 			"HSET h short 1 long 2", "HEXPIRE h 100 FIELDS 1 short", "SET eternal 1")
 		c.Stop(1)
 		time.Sleep(400 * time.Second)
 		c.Boot(1)
 		client := on(1)
-		time.Sleep(housekeepingPass)
+		time.Sleep(clustertest.HousekeepingPass)
 		client.Expect("#4", "DBSIZE")
-		expectContents(client, "eternal=1; h=2 long; long=1; prolonged=a")
-		if left, _ := number(client.Words("TTL long")); left < 595 || left > 600 {
+		clustertest.ExpectContents(client, "eternal=1; h=2 long; long=1; prolonged=a")
+		if left, _ := clustertest.Number(client.Words("TTL long")); left < 595 || left > 600 {
 			t.Errorf("TTL = %d, want 595 to 600", left)
 		}
 		c.Stop(1)
 		time.Sleep(200 * 24 * time.Hour)
 		c.Boot(1)
 		time.Sleep(2 * time.Minute)
-		expectContents(on(1), "eternal=1; h=2 long")
+		clustertest.ExpectContents(on(1), "eternal=1; h=2 long")
 	})
 }
 
@@ -212,12 +157,12 @@ func TestStaleHostUndoesNoRemoval(t *testing.T) {
 	}
 	for name, comeBack := range returns {
 		t.Run(name, func(t *testing.T) {
-			inBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
+			clustertest.InBothModes(t, 2, func(c *cluster.Cluster, on func(int) *respconn.Conn) {
 				want := weekWithout(c, on, 2)
 				purge(c)
 				comeBack(c)
 				for host := range c.Nodes {
-					expectContents(on(host), want)
+					clustertest.ExpectContents(on(host), want)
 				}
 			})
 		})
@@ -245,7 +190,7 @@ func TestHostKeepsServingWithoutAnother(t *testing.T) {
 		c.Boot(1)
 		time.Sleep(3 * time.Second)
 		for host := range c.Nodes {
-			expectContents(on(host), "jobs=[b c]; later=1; new=1; profile=2 3 b c; prolonged=1; set=b")
+			clustertest.ExpectContents(on(host), "jobs=[b c]; later=1; new=1; profile=2 3 b c; prolonged=1; set=b")
 			if said := persistenceOf(c, host).Warnings; len(said) > 0 {
 				t.Errorf("warnings on h%d = %s, want none", host, said)
 			}
@@ -254,7 +199,7 @@ func TestHostKeepsServingWithoutAnother(t *testing.T) {
 }
 
 func TestOutdatedHostWaitsForTheOther(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		want := weekWithout(c, c.Client, 2)
 		c.Stop(1)
 		c.Start(2)
@@ -264,7 +209,7 @@ func TestOutdatedHostWaitsForTheOther(t *testing.T) {
 		}
 		c.Boot(1)
 		c.AwaitReady(2)
-		expectContents(c.Client(2), want)
+		clustertest.ExpectContents(c.Client(2), want)
 	})
 }
 
@@ -313,7 +258,7 @@ func TestReplicaStaysInSyncDuringALongDiskWrite(t *testing.T) {
 }
 
 func TestLogAfterADamagedSnapshotIsKeptWhole(t *testing.T) {
-	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("RPUSH jobs a", "SADD set a b")
 		purge(c)
 		c.Client(1).Run("MULTI", "RPUSH jobs b", "SET job:b 1", "SREM set a", "EXEC")
@@ -324,29 +269,29 @@ func TestLogAfterADamagedSnapshotIsKeptWhole(t *testing.T) {
 			}
 		}
 		c.Start(1)
-		takeOver(c, 1)
-		expectContents(c.Client(1), "job:b=1; jobs=[b]")
+		clustertest.TakeOver(c, 1)
+		clustertest.ExpectContents(c.Client(1), "job:b=1; jobs=[b]")
 	})
 }
 
 func TestHostKeepsARegionThatOnlyOthersUse(t *testing.T) {
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
-		inDatabase(c, 1, "4").Run("SET kept 1")
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InDatabase(c, 1, "4").Run("SET kept 1")
 		c.Stop(1)
 		c.Restart(2)
 		delete(c.Disks, 1)
 		c.Boot(1)
-		expectContents(inDatabase(c, 1, "4"), "kept=1")
+		clustertest.ExpectContents(clustertest.InDatabase(c, 1, "4"), "kept=1")
 	}, func(o *cluster.Options) {
 		o.File = func(host int) string {
-			return persistentFile + map[int]string{1: "jcs.region.Own.cacheattributes.Mode=ordered\n"}[host]
+			return clustertest.PersistentFile + map[int]string{1: "jcs.region.Own.cacheattributes.Mode=ordered\n"}[host]
 		}
-		o.Map = func(host int) string { return orderedMap + map[int]string{1: ",4=Own"}[host] }
+		o.Map = func(host int) string { return clustertest.OrderedMap + map[int]string{1: ",4=Own"}[host] }
 	})
 }
 
 func TestUnansweredWriteDoesNotReturn(t *testing.T) {
-	inBothModes(t, 3, func(c *cluster.Cluster, on func(host int) *respconn.Conn) {
+	clustertest.InBothModes(t, 3, func(c *cluster.Cluster, on func(host int) *respconn.Conn) {
 		on(1).Run("RPUSH jobs a b", "SET owner first")
 		time.Sleep(2 * time.Second)
 		c.Isolate(1)
@@ -359,7 +304,7 @@ func TestUnansweredWriteDoesNotReturn(t *testing.T) {
 		c.AwaitPrimary()
 		c.Boot(1)
 		for host := range c.Nodes {
-			expectContents(on(host), "jobs=[a b]; owner=first")
+			clustertest.ExpectContents(on(host), "jobs=[a b]; owner=first")
 		}
 	})
 }
@@ -367,11 +312,11 @@ func TestUnansweredWriteDoesNotReturn(t *testing.T) {
 func TestDamagedFilesAreFilledFromAPeer(t *testing.T) {
 	for _, suffix := range []string{".log", ".snapshot"} {
 		t.Run(suffix, func(t *testing.T) {
-			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
-				c.Client(1).Run(everyType...)
+			clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
+				c.Client(1).Run(clustertest.EveryType...)
 				purge(c)
 				c.Client(1).Run("SET late 1")
-				want := contentsOf(c.Client(1))
+				want := clustertest.ContentsOf(c.Client(1))
 				c.Stop(2)
 				c.Stop(1)
 				for path := range c.Disks[1].Files() {
@@ -381,8 +326,8 @@ func TestDamagedFilesAreFilledFromAPeer(t *testing.T) {
 				}
 				c.Boot(1, 2)
 				time.Sleep(time.Second)
-				expectContents(c.Client(1), want)
-				expectContents(c.Client(2), want)
+				clustertest.ExpectContents(c.Client(1), want)
+				clustertest.ExpectContents(c.Client(2), want)
 				if said := fmt.Sprint(persistenceOf(c, 1).Warnings); !strings.Contains(said, suffix+": at byte") {
 					t.Errorf("warnings = %s, want the damaged file and offset", said)
 				}
@@ -415,12 +360,12 @@ func removeDamaged(c *cluster.Cluster, host int) {
 }
 
 func TestFullDiskIsAFault(t *testing.T) {
-	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("CONFIG SET appendfsync everysec")
 		disk, n := c.Disks[1], c.Nodes[1].Node
 		// The write must be the first to find the disk full, so let the host's periodic writes finish.
 		writeToFullDisk := func(command string) {
-			settle()
+			clustertest.Settle()
 			disk.SetCapacity(disk.Used() + 10)
 			c.Client(1).Run(command)
 		}
@@ -443,12 +388,12 @@ func TestFullDiskIsAFault(t *testing.T) {
 		c.PowerFail(1)
 		disk.SetCapacity(0)
 		c.Boot(1)
-		expectContents(c.Client(1), "first=1")
+		clustertest.ExpectContents(c.Client(1), "first=1")
 	})
 }
 
 func TestCopiedDirectoryIsAnotherNode(t *testing.T) {
-	inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET kept 1", "SET gone 1")
 		time.Sleep(time.Second)
 		c.Disks[3] = c.Disks[1].Clone()
@@ -458,7 +403,7 @@ func TestCopiedDirectoryIsAnotherNode(t *testing.T) {
 		c.AwaitPrimary()
 		c.Client(3).Run("INCR kept")
 		for host := range c.Nodes {
-			expectContents(c.Client(host), "kept=2")
+			clustertest.ExpectContents(c.Client(host), "kept=2")
 		}
 		if nodes := c.Nodes[1].Mesh().Nodes; nodes != 3 {
 			t.Errorf("the mesh has %d nodes, want 3", nodes)
@@ -470,9 +415,9 @@ func TestCopiedDirectoryIsAnotherNode(t *testing.T) {
 // the older ones.
 func TestInterruptedMergeLosesNothing(t *testing.T) {
 	shortLog := func(c *cluster.Options) {
-		c.File = cluster.Same(persistentFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1M\n")
+		c.File = cluster.Same(clustertest.PersistentFile + "jcs.auxiliary.LTCP.attributes.LogBytes=1M\n")
 	}
-	inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+	clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 		c.Client(1).Run("SELECT 3", "SET first 1")
 		time.Sleep(time.Second)
 		c.Isolate(2)
@@ -503,21 +448,21 @@ func TestInterruptedMergeLosesNothing(t *testing.T) {
 		for host := range c.Nodes {
 			client := c.Client(host)
 			client.Run("SELECT 3", "DEL busy")
-			expectContents(client, "first=1; missed=1")
+			clustertest.ExpectContents(client, "first=1; missed=1")
 		}
 	}, shortLog)
 }
 
 func TestFilesDoNotOutlastARunWithoutPersist(t *testing.T) {
-	inPersistentCluster(t, 1, func(c *cluster.Cluster) {
+	clustertest.InPersistentCluster(t, 1, func(c *cluster.Cluster) {
 		c.Client(1).Run("SET session 1")
 		c.Stop(1)
-		c.File = cluster.Same(orderedFile)
+		c.File = cluster.Same(clustertest.OrderedFile)
 		c.Boot(1)
 		c.Stop(1)
-		c.File = cluster.Same(persistentFile)
+		c.File = cluster.Same(clustertest.PersistentFile)
 		c.Boot(1)
-		expectContents(c.Client(1), "")
+		clustertest.ExpectContents(c.Client(1), "")
 		if files := fmt.Sprint(c.Disks[1].Files()); !strings.Contains(files, "/unused-") {
 			t.Errorf("files = %s, want an unused-* directory", files)
 		}
@@ -529,13 +474,13 @@ func TestFilesDoNotOutlastARunWithoutPersist(t *testing.T) {
 func TestChangeToReplicateKeepsRemovalsAndRenames(t *testing.T) {
 	for _, first := range []int{1, 2} {
 		for _, together := range []bool{false, true} {
-			inPersistentCluster(t, 2, func(c *cluster.Cluster) {
+			clustertest.InPersistentCluster(t, 2, func(c *cluster.Cluster) {
 				other, long := 3-first, strings.Repeat("v", 100)
 				client := c.Client(other)
 				client.Run("RPUSH q a b c", "SADD s x y", "HSET h f 1 g 2", "SET gone 1", "SADD lost x", "SET a "+long, "RENAME a b")
 				c.Stop(first)
 				client.Run("LPOP q", "SREM s x", "HDEL h f", "DEL gone lost", "RENAME b c", "SET new 1")
-				want := contentsOf(client)
+				want := clustertest.ContentsOf(client)
 				c.File = cluster.Same(mergingFile)
 				if together {
 					c.Stop(other)
@@ -543,13 +488,13 @@ func TestChangeToReplicateKeepsRemovalsAndRenames(t *testing.T) {
 				} else {
 					c.Boot(first)
 					time.Sleep(5 * time.Second)
-					expectContents(c.Client(first), want)
+					clustertest.ExpectContents(c.Client(first), want)
 					c.Stop(other)
 					c.Boot(other)
 				}
 				time.Sleep(5 * time.Second)
-				expectContents(c.Client(1), want)
-				expectContents(c.Client(2), want)
+				clustertest.ExpectContents(c.Client(1), want)
+				clustertest.ExpectContents(c.Client(2), want)
 			})
 		}
 	}

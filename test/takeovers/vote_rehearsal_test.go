@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package takeovers
 
 import (
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"lateral/internal/db/replication"
 	"lateral/internal/ops/health"
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 )
 
 // survivableLosses returns how many hosts lateral status on a host claims that the cluster can lose.
@@ -30,18 +31,18 @@ func TestIdleVoterTestsItsDisk(t *testing.T) {
 	for _, fault := range []string{"hangs", "fails"} {
 		for bad := 1; bad <= 3; bad++ {
 			t.Run(fmt.Sprint("disk ", bad, " ", fault), func(t *testing.T) {
-				cluster.Run(t, pairWithWitness(), func(c *cluster.Cluster) {
+				cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
 					time.Sleep(5 * time.Second)
 					view := c.Nodes[1].Status().Order.View
-					diskFaults[fault](c.Disks[bad])
+					clustertest.DiskFaults[fault](c.Disks[bad])
 					time.Sleep(replication.RehearsalInterval + 5*time.Second)
 					for host := 1; host <= 2; host++ {
 						if got := survivableLosses(c, host); got != 0 {
 							t.Errorf("host %d promises to survive the loss of %d hosts, want 0", host, got)
 						}
-						dialogue(c.Client(host), "GET k -> nil")
+						clustertest.Dialogue(c.Client(host), "GET k -> nil")
 					}
-					if !reportsCode(c, bad, "hosts-unsaved") {
+					if !clustertest.ReportsCode(c, bad, "hosts-unsaved") {
 						t.Error("the host does not report its disk")
 					}
 					c.Disks[bad].Repair()

@@ -2,7 +2,7 @@
 
 //go:build ci
 
-package resp_test
+package imports
 
 import (
 	"strconv"
@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"lateral/internal/testutil/cluster"
+	"lateral/internal/testutil/clustertest"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/restore"
@@ -25,7 +26,7 @@ func TestRestoreMissingKeysOfExactRegion(t *testing.T) {
 		{Database: 1, Key: "released", Value: rdb.Value{Text: "former"}},
 	}
 	for _, host := range []int{1, 2} {
-		inOrderedCluster(t, 2, func(c *cluster.Cluster) {
+		clustertest.InOrderedCluster(t, 2, func(c *cluster.Cluster) {
 			client := c.Client(1)
 			token := func(key, holder string) int {
 				n, err := strconv.Atoi(strings.TrimPrefix(client.Do("LATERAL.FENCE", key, holder), "#"))
@@ -38,8 +39,8 @@ func TestRestoreMissingKeysOfExactRegion(t *testing.T) {
 			held, released := token("held", "present"), token("released", "present")
 			client.Run("DEL released")
 
-			r := &importRun{host: host, existing: importer.Merge, scope: &restore.Scope{Missing: true}}
-			if _, err := r.load(c, file); err != nil {
+			r := &clustertest.ImportRun{Host: host, Existing: importer.Merge, Scope: &restore.Scope{Missing: true}}
+			if _, err := r.Load(c, file); err != nil {
 				c.T.Fatalf("restore on h%d = %v, want success", host, err)
 			}
 			if got := token("held", "present"); got != held {
@@ -50,7 +51,7 @@ func TestRestoreMissingKeysOfExactRegion(t *testing.T) {
 			}
 		}, func(c *cluster.Options) {
 			c.Hosts, c.Together, c.Map = 2, true, cluster.Same("0=A,1=B")
-			c.File = cluster.Same(orderedFile + "jcs.default.cacheattributes.Persist=true\n" + exact)
+			c.File = cluster.Same(clustertest.OrderedFile + "jcs.default.cacheattributes.Persist=true\n" + exact)
 		})
 	}
 }
