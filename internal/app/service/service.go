@@ -14,7 +14,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/ops/metrics"
-	"lateral/internal/ops/redial"
 	"lateral/internal/redis/clientpath"
 	"lateral/internal/redis/resp"
 )
@@ -116,7 +115,7 @@ type service struct {
 	clients     *listeners   // the RESP listeners
 	databases   databases.Plan
 	paths       clientpath.Checker
-	peerPorts   redial.Checker
+	peerPorts   redialChecker
 	resp        atomic.Pointer[resp.Server]
 	// restarts is set if the service is stopping in order to restart with new configuration files.
 	restarts       bool

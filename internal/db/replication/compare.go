@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/cpushare"
+	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication/replica"
 )
@@ -47,9 +47,9 @@ const backgroundBit = 1 << 40
 // hosts compute their checksums at the same time, so at full speed every write would be delayed.
 func pauseFor(ctx context.Context, id uint64) (pause func()) {
 	if id&backgroundBit != 0 {
-		return cpushare.Resting(ctx, maxUnhurriedSum)
+		return sleep.Resting(ctx, maxUnhurriedSum)
 	}
-	return cpushare.Yield
+	return sleep.Yield
 }
 
 // A Sum is the checksum of a region's content.

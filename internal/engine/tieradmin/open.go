@@ -19,7 +19,6 @@ import (
 	"lateral/internal/db/replication"
 	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/remote"
-	"lateral/internal/storage/remote/credentials"
 	"lateral/internal/storage/remote/masters"
 )
 
@@ -81,7 +80,7 @@ func (t *Cluster) connectTier(server backing.Server) (_ *masters.Client, stop fu
 }
 
 func (t *Cluster) backingConfig(server backing.Server) (masters.Config, *tlsfiles.Dialer, error) {
-	c, dialer, err := credentials.RemoteConfig(&server.Remote, server.CA)
+	c, dialer, err := masters.RemoteConfig(&server.Remote, server.CA)
 	c.Log = t.Process.Log
 	if simulated, ok := t.Process.Network.(nodeenv.TierNetwork); ok {
 		c.Dial = simulated.TierDialer()
@@ -148,8 +147,8 @@ func (t *Cluster) SetLoss(ctx context.Context, what string) error {
 
 // ProbeRemote connects to a remote tier as a node would, and returns its masters. For the tier of a
 // cache region it also checks that their invalidations arrive. See package lateral.
-func ProbeRemote(ctx context.Context, c *ccf.Remote) (masters []string, err error) {
-	rc, _, err := credentials.RemoteConfig(c, "")
+func ProbeRemote(ctx context.Context, c *ccf.Remote) (addresses []string, err error) {
+	rc, _, err := masters.RemoteConfig(c, "")
 	if err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ import (
 	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/remote"
-	"lateral/internal/storage/remote/credentials"
+	"lateral/internal/storage/remote/masters"
 )
 
 // A RemoteServer is the connection to a remote tier's servers, shared by the regions that use it.
@@ -41,7 +41,7 @@ func OpenRemotes(n *nodeenv.Process, servers map[string]*RemoteServer) error {
 		if a.Remote == nil || len(a.Remote.Servers) == 0 {
 			continue
 		}
-		c, dialer, err := credentials.RemoteConfig(a.Remote, "")
+		c, dialer, err := masters.RemoteConfig(a.Remote, "")
 		if err != nil {
 			return fmt.Errorf("%s: auxiliary %s: %w", a.Where, a.Name, err)
 		}

@@ -5,7 +5,7 @@ package store
 import (
 	"math/bits"
 
-	"lateral/internal/base/cpushare"
+	"lateral/internal/base/sleep"
 )
 
 // A Frontier lets a summary of all entries be built while writes continue. It records how far Advance
@@ -25,7 +25,7 @@ func (t *Table) Passed(f *Frontier, hash uint64) bool {
 func (t *Table) Advance(f *Frontier, visit func(*Entry)) {
 	for i := range t.shards {
 		for t.shards[i].advance(&f.reached[i], visit) {
-			cpushare.Yield()
+			sleep.Yield()
 		}
 	}
 }

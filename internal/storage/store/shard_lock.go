@@ -2,7 +2,7 @@
 
 package store
 
-import "lateral/internal/base/cpushare"
+import "lateral/internal/base/sleep"
 
 // A shard is typically locked for a few hundred nanoseconds. sync.RWMutex parks a blocked goroutine
 // immediately, and hands it the lock when waking it. On a busy machine that goroutine then owns the
@@ -59,7 +59,7 @@ func (s *shard) yield() {
 // threads that are waiting for this core run.
 func (s *shard) yieldCore() {
 	s.mu.Unlock()
-	cpushare.Yield()
+	sleep.Yield()
 	s.relock()
 }
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/cpushare"
+	"lateral/internal/base/sleep"
 )
 
 // A Snapshot copies the contents of a table at one point in time to a Sink, while writes continue.
@@ -148,7 +148,7 @@ func (m *Snapshot) flushQueue() {
 }
 
 // Copy sends all remaining elements to the sink, and closes the snapshot.
-func (m *Snapshot) Copy() error { return m.CopyPausing(cpushare.Yield) }
+func (m *Snapshot) Copy() error { return m.CopyPausing(sleep.Yield) }
 
 // CopyPausing sends all remaining elements to the sink, and closes the snapshot. It calls pause after
 // each small step, with no lock held.

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/cpushare"
 	"lateral/internal/base/invariant"
+	"lateral/internal/base/sleep"
 )
 
 // Each calls yield with every element and tombstone, under the read lock of one shard at a time. The
@@ -214,7 +214,7 @@ func (t *Table) Walk(visit func(*Entry), pause func() error) error {
 // PaceWalk slows a Walk down if necessary, so that clients and the garbage collector can keep up. The
 // caller must not hold a lock that clients need.
 func (t *Table) PaceWalk() {
-	cpushare.Yield()
+	sleep.Yield()
 	t.budget.Allocated(paceEvery)
 	t.budget.Pace()
 }

@@ -16,7 +16,7 @@ import (
 	"lateral/internal/app/service"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/secret"
-	"lateral/internal/storage/remote/credentials"
+	"lateral/internal/storage/remote/masters"
 )
 
 // Mode bits for access(2): X_OK and W_OK.
@@ -141,7 +141,7 @@ func (s launchSpec) checkSecrets(v *Service, o *service.Options) {
 		}
 		if r := a.Remote; r != nil && r.UseTLS {
 			paths := slices.DeleteFunc([]string{r.CertFile, r.KeyFile, r.CAFile}, func(path string) bool { return path == "" })
-			check(a.Where, func() error { return errorOf(credentials.OpenDialer(r, "")) }, paths...)
+			check(a.Where, func() error { return errorOf(masters.OpenDialer(r, "")) }, paths...)
 		}
 		if r := a.Remote; r != nil && r.PasswordFile != "" {
 			check(a.Where, func() error { return errorOf(secret.ReadPassword(r.PasswordFile)) }, r.PasswordFile)

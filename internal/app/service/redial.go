@@ -1,8 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package redial checks that the links of a node could be opened again. A firewall rule often spares
-// the connections that exist, so it would otherwise show only after a restart.
-package redial
+package service
 
 import (
 	"context"
@@ -19,21 +17,24 @@ import (
 	"lateral/internal/ops/health"
 )
 
+// This file checks that the links of a node could be opened again. A firewall rule often spares
+// the connections that exist, so it would otherwise show only after a restart.
+
 const (
-	interval    = 10 * time.Second
-	dialTimeout = 2 * time.Second
+	redialInterval = 10 * time.Second
+	redialTimeout  = 2 * time.Second
 )
 
-// A Dialer opens a TCP connection.
-type Dialer func(ctx context.Context, address string) (net.Conn, error)
+// A peerDialer opens a TCP connection.
+type peerDialer func(ctx context.Context, address string) (net.Conn, error)
 
-// A Checker connects to the ports of linked peers. The zero value has found nothing.
-type Checker struct {
+// A redialChecker connects to the ports of linked peers. The zero value has found nothing.
+type redialChecker struct {
 	blocked atomic.Pointer[[]cache.BlockedPeer]
 }
 
 // Blocked returns the peers that the last two attempts have not reached.
-func (c *Checker) Blocked() []cache.BlockedPeer {
+func (c *redialChecker) Blocked() []cache.BlockedPeer {
 	if list := c.blocked.Load(); list != nil {
 		return *list
 	}
@@ -41,9 +42,9 @@ func (c *Checker) Blocked() []cache.BlockedPeer {
 }
 
 // Run checks the links of a node until ctx is done.
-func (c *Checker) Run(ctx context.Context, status func() cache.Status, dial Dialer) {
+func (c *redialChecker) Run(ctx context.Context, status func() cache.Status, dial peerDialer) {
 	var before []cache.BlockedPeer
-	sleep.Every(ctx, interval, func() {
+	sleep.Every(ctx, redialInterval, func() {
 		failed := dial.tryLinks(ctx, status())
 		twice := slices.DeleteFunc(slices.Clone(failed), func(p cache.BlockedPeer) bool { return !slices.Contains(before, p) })
 		c.blocked.Store(&twice)
@@ -52,7 +53,7 @@ func (c *Checker) Run(ctx context.Context, status func() cache.Status, dial Dial
 }
 
 // tryLinks returns the linked peers on other machines that accept no connection.
-func (dial Dialer) tryLinks(ctx context.Context, st cache.Status) (failed []cache.BlockedPeer) {
+func (dial peerDialer) tryLinks(ctx context.Context, st cache.Status) (failed []cache.BlockedPeer) {
 	if st.Order != nil && st.Order.Light != nil {
 		return nil // there may be hundreds of light hosts
 	}
@@ -83,8 +84,8 @@ func (dial Dialer) tryLinks(ctx context.Context, st cache.Status) (failed []cach
 
 // mayBeOpen tries an address. An attempt that this process cancels, or for which it has no file descriptor, says
 // nothing about the peer.
-func (dial Dialer) mayBeOpen(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+func (dial peerDialer) mayBeOpen(ctx context.Context, address string) bool {
+	ctx, cancel := context.WithTimeout(ctx, redialTimeout)
 	defer cancel()
 	conn, err := dial(ctx, address)
 	if err == nil {

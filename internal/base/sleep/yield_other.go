@@ -2,6 +2,6 @@
 
 //go:build !linux
 
-package cpushare
+package sleep
 
 func yieldCore() {}

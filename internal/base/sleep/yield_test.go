@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package cpushare
+package sleep
 
 import (
 	"context"
@@ -20,7 +20,7 @@ func TestYieldsCostAtMostHalfOfTheTime(t *testing.T) {
 		{50 * time.Microsecond, 1000},
 		{4 * time.Millisecond, 25},
 	} {
-		var s schedule
+		var s yieldSchedule
 		var now time.Duration
 		yields := 0
 		for range steps {

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package credentials reads the passwords and certificates that a cache.ccf names for a remote tier.
-package credentials
+package masters
 
 import (
 	"crypto/tls"
@@ -13,16 +12,17 @@ import (
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/tlsfiles"
 	"lateral/internal/cluster/secret"
-	"lateral/internal/storage/remote/masters"
 )
 
-// RemoteConfig builds a masters.Config from the settings in a ccf file. It reads the password and
+// This file reads the passwords and certificates that a cache.ccf names for a remote tier.
+
+// RemoteConfig builds a Config from the settings in a ccf file. It reads the password and
 // certificate files at once, so that an unusable file is reported here and not at the first
 // connection. ca, unless it is "", holds PEM certificates that replace the settings' CAFile.
 //
 // The Dialer is nil without TLS. The caller must run it to keep the certificates up to date.
-func RemoteConfig(c *ccf.Remote, ca string) (rc masters.Config, dialer *tlsfiles.Dialer, err error) {
-	rc = masters.Config{Addrs: c.Servers, Master: c.MasterName, Username: c.UserName, Database: c.Database, Prefix: c.KeyPrefix, Timeout: c.GetTimeout, Heartbeat: c.HeartbeatInterval,
+func RemoteConfig(c *ccf.Remote, ca string) (rc Config, dialer *tlsfiles.Dialer, err error) {
+	rc = Config{Addrs: c.Servers, Master: c.MasterName, Username: c.UserName, Database: c.Database, Prefix: c.KeyPrefix, Timeout: c.GetTimeout, Heartbeat: c.HeartbeatInterval,
 		Silent: c.LinkTimeout, GetOnly: c.GetOnly, MaxQueued: c.ZombieQueueMaxSize, MaxQueuedBytes: c.MaxQueuedBytes, MaxValue: int(min(c.MaxValueBytes, cache.MaxValue))}
 	rc.Password, err = passwordReader(c.PasswordFile)
 	if err != nil {

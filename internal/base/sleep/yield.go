@@ -1,30 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cpushare keeps long background work from delaying requests.
-//
-// The kernel lets a busy thread keep its core for several milliseconds, even if a thread that serves
-// a client is waiting for that core. It then interrupts the busy thread at an arbitrary point, often
-// while the thread holds a lock. Work that yields frequently, between its locks, avoids both delays.
-package cpushare
+package sleep
 
 import (
 	"context"
 	"sync/atomic"
 	"time"
-
-	"lateral/internal/base/sleep"
 )
+
+// This file keeps long background work from delaying requests.
+//
+// The kernel lets a busy thread keep its core for several milliseconds, even if a thread that serves
+// a client is waiting for that core. It then interrupts the busy thread at an arbitrary point, often
+// while the thread holds a lock. Work that yields frequently, between its locks, avoids both delays.
 
 // minBurst is the shortest time between two yields. It keeps the cost of the system calls below one percent.
 const minBurst = 100 * time.Microsecond
 
-// A schedule decides when to yield. All background work of the process shares one schedule.
-type schedule struct {
+// A yieldSchedule decides when to yield. All background work of the process shares one schedule.
+type yieldSchedule struct {
 	next atomic.Int64 // the earliest time for the next yield
 }
 
 var (
-	shared schedule
+	yields yieldSchedule
 	start  = time.Now()
 )
 
@@ -33,12 +32,12 @@ func elapsed() time.Duration { return time.Since(start) }
 // Yield lets the threads that are waiting for this core run first, in any process. It returns at once
 // if there are none. Long work should call it every few dozen microseconds, and hold no lock that a
 // request needs.
-func Yield() { shared.yieldIfDue(elapsed, yieldCore) }
+func Yield() { yields.yieldIfDue(elapsed, yieldCore) }
 
 // yieldIfDue calls yield, unless the work has to catch up. On a saturated machine, each yield costs
 // a whole time slice. The work then continues for as long as it has waited, so that yielding at most
 // doubles its duration.
-func (s *schedule) yieldIfDue(now func() time.Duration, yield func()) {
+func (s *yieldSchedule) yieldIfDue(now func() time.Duration, yield func()) {
 	before := now()
 	if int64(before) < s.next.Load() {
 		return
@@ -63,7 +62,7 @@ func Resting(ctx context.Context, limit time.Duration) (pause func()) {
 		case now.Sub(resumed) < restAfter, now.Sub(began) >= limit:
 			Yield()
 		default:
-			sleep.For(ctx, restTime)
+			For(ctx, restTime)
 			resumed = time.Now()
 		}
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package redial
+package service
 
 import (
 	"context"
@@ -28,8 +28,8 @@ func linkedNode() cache.Status {
 		Links:   []cache.LinkStatus{{PeerID: "b", Protocol: "mesh", Direction: "in", Local: "10.0.0.1:7000", Remote: "10.0.0.2:40000"}}}}}
 }
 
-// failWith returns a Dialer that connects to the open addresses, and fails with err for all others.
-func failWith(err error, open ...string) Dialer {
+// failWith returns a peerDialer that connects to the open addresses, and fails with err for all others.
+func failWith(err error, open ...string) peerDialer {
 	return func(_ context.Context, address string) (net.Conn, error) {
 		if !slices.Contains(open, address) {
 			return nil, &net.OpError{Op: "dial", Err: os.NewSyscallError("socket", err)}
@@ -43,7 +43,7 @@ func failWith(err error, open ...string) Dialer {
 func TestWhichPeersAreBlocked(t *testing.T) {
 	refused, unchanged := failWith(syscall.ECONNREFUSED), func(*cache.Status) {}
 	for name, x := range map[string]struct {
-		dial    Dialer
+		dial    peerDialer
 		edit    func(*cache.Status)
 		blocked bool
 	}{
@@ -71,7 +71,7 @@ func TestWhichPeersAreBlocked(t *testing.T) {
 // A peer is reported after two failed checks in a row, and no longer after one success.
 func TestOneFailureIsNotReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c Checker
+		var c redialChecker
 		results := make(chan error, 1)
 		st := linkedNode()
 		st.Endpoints[0].Members[0].Also = nil
@@ -92,7 +92,7 @@ func TestOneFailureIsNotReported(t *testing.T) {
 			blocked int
 		}{{dropped, 0}, {nil, 0}, {dropped, 0}, {dropped, 1}, {dropped, 1}, {nil, 0}} {
 			results <- step.result
-			time.Sleep(interval)
+			time.Sleep(redialInterval)
 			synctest.Wait()
 			if got := c.Blocked(); len(got) != step.blocked {
 				t.Errorf("after check %d: blocked peers = %v, want %d", i+1, got, step.blocked)
