@@ -11,20 +11,20 @@ declare -A directories=(
   [faults]=test/faults
   [failover]=benchmarks/failover
   [packages]='packaging$'
-  [restarts]=test/restarts
+  [restarts]=test/systemd/restarts
   [transfer]=test/transfer
   [arm64]=test/arm64
   [acceptance]=test/acceptance
   [exact]=test/exact
-  [queues]=test/queues
-  [applications]=test/applications
+  [queues]=test/clients/queues
+  [applications]=test/clients/applications
   [tier]='internal/db/backing internal/storage/remote/masters test/tier'
   [sql]=test/sqlservers
   [soak]=test/soak
-  [systemd]=test/systemd
+  [systemd]='test/systemd$'
   [chart]=test/containers
-  [clients]=test/clients
-  [drivers]=test/drivers
+  [clients]='test/clients$'
+  [drivers]=test/clients/drivers
   [valkey]=test/valkey
   [jcs]=test/interop
   [browser]=test/dashboard
@@ -88,7 +88,7 @@ step_large() { real_processes; LATERAL_EXHAUSTIVE=1 must_pass "$(marked large .)
 # The tests that call lab.Heavy, unless their own step is already exhaustive.
 step_heavy() {
   seeded
-  LATERAL_EXHAUSTIVE=1 listed "$(git grep --untracked -p 'lab\.Heavy(' -- '*_test.go' ':!test/clients' | as_tests)" -p 1
+  LATERAL_EXHAUSTIVE=1 listed "$(git grep --untracked -p 'lab\.Heavy(' -- '*_test.go' ':(glob,exclude)test/clients/*.go' | as_tests)" -p 1
 }
 
 # The chart's lint, the schemas of Kubernetes and Compose, the image, and the pods as processes.

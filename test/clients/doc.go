@@ -10,6 +10,8 @@
 // those of docs/reference/frameworks.md, from which the tests take them word for word.
 // The source of phpredis, whose own tests of sessions are run, comes from Debian.
 //
+// The packages drivers, queues and applications below this one test what is built on those clients.
+//
 // TestClientFailover runs Sentinel, Cluster and HAProxy clients through restarts, crashes, dead machines
 // and a partition. With -newest it installs the newest releases, except for the PHP, Perl and Ruby clients,
 // which come from Debian. TestSentinelMatchesValkey and TestClusterMatchesValkey define both modes.

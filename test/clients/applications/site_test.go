@@ -327,7 +327,7 @@ func need(t *testing.T, programs ...string) {
 func source(t *testing.T, name string) string {
 	t.Helper()
 	readFile(t, name)
-	return filepath.Join(lab.Root(t), "test", "applications", name)
+	return filepath.Join(lab.Root(t), "test", "clients", "applications", name)
 }
 
 func readFile(t *testing.T, path string) string {

@@ -22,5 +22,5 @@
 //
 // The flag -rounds sets how often each role loses power, and -program tests another build:
 //
-//	LATERAL_FULL=1 go test -tags ci -v ./test/applications -rounds 10 -program /usr/bin/lateral -timeout 2h
+//	LATERAL_FULL=1 go test -tags ci -v ./test/clients/applications -rounds 10 -program /usr/bin/lateral -timeout 2h
 package applications

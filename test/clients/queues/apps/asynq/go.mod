@@ -1,4 +1,4 @@
-module lateral/test/queues/apps/asynq
+module lateral/test/clients/queues/apps/asynq
 
 go 1.27.0
 

@@ -4,8 +4,8 @@
 // locking, called drivers here. Each driver runs against two linked services, in ordered,
 // replicated and exact regions, and against redis-server as the reference.
 //
-//	LATERAL_FULL=1 go test -tags ci ./test/drivers                                       # the ten most used
-//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -timeout 30m ./test/drivers  # all
+//	LATERAL_FULL=1 go test -tags ci ./test/clients/drivers                                       # the ten most used
+//	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -v -timeout 30m ./test/clients/drivers  # all
 //
 // There is one test program per language. Its arguments are two ports and the names of the drivers
 // to run, or no names to run all drivers. Each driver's scenario alternates between the two ports

@@ -84,12 +84,12 @@ func queuePaths(t *testing.T) (packages, source string) {
 	if _, err := os.Stat(packages + "/py/taskiq"); err != nil {
 		lab.Missing(t, "needs the job queues that .ci/run install provides")
 	}
-	return packages, filepath.Join(lab.Root(t), "test/queues/apps")
+	return packages, filepath.Join(lab.Root(t), "test/clients/queues/apps")
 }
 
 // asynqQueue builds the test program for asynq, the only job library here that needs nothing but Go modules.
 func asynqQueue(t *testing.T) jobQueue {
-	source, program := filepath.Join(lab.Root(t), "test/queues/apps/asynq"), filepath.Join(t.TempDir(), "asynq")
+	source, program := filepath.Join(lab.Root(t), "test/clients/queues/apps/asynq"), filepath.Join(t.TempDir(), "asynq")
 	out, err := exec.Command("go", "build", "-C", source, "-o", program, ".").CombinedOutput()
 	if err != nil {
 		t.Fatalf("build: %v\n%s", err, out)

@@ -1,4 +1,4 @@
-module lateral/test/drivers/go
+module lateral/test/clients/drivers/go
 
 go 1.27.0
 

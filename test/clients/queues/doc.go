@@ -10,7 +10,7 @@
 // seconds.
 //
 // TestJobQueues runs the programs in the directory apps on two hosts. It needs the libraries that
-// ".ci/run full install" provides. To run 10,000 jobs per library:
+// ".ci/run install" provides. To run 10,000 jobs per library:
 //
 //	LATERAL_FULL=1 LATERAL_EXHAUSTIVE=1 go test -tags ci -v -run TestJobQueues -timeout 1h
 //
