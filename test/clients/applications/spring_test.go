@@ -40,5 +40,5 @@ func buildSpring(t *testing.T) spring {
 func (s spring) start(m *machine) {
 	m.launch(nil, "java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", s.classPath, "notes.Notes",
 		"--server.port="+webPort, "--spring.data.redis.host=127.0.0.1", "--spring.data.redis.password="+redisPassword,
-		"--spring.session.timeout=1h", "--spring.main.banner-mode=off", "--logging.level.root=warn")
+		"--spring.data.redis.client-type=jedis", "--spring.session.timeout=1h", "--spring.main.banner-mode=off", "--logging.level.root=warn")
 }

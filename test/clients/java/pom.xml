@@ -22,7 +22,7 @@
     <profile>
       <id>spring</id>
       <dependencies>
-        <dependency><groupId>org.springframework.session</groupId><artifactId>spring-session-data-redis</artifactId><version>3.5.7</version></dependency>
+        <dependency><groupId>org.springframework.session</groupId><artifactId>spring-session-data-redis</artifactId><version>4.2.0</version></dependency>
         <dependency><groupId>io.lettuce</groupId><artifactId>lettuce-core</artifactId><version>7.9.0.RELEASE</version></dependency>
       </dependencies>
     </profile>

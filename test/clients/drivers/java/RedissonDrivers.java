@@ -5,6 +5,7 @@ import java.util.concurrent.TimeUnit;
 import org.redisson.Redisson;
 import org.redisson.api.RateType;
 import org.redisson.api.options.LocalCachedMapOptions;
+import org.redisson.api.ratelimiter.RateLimiterArgs;
 import org.redisson.config.Config;
 
 class RedissonDrivers extends Main {
@@ -37,7 +38,7 @@ class RedissonDrivers extends Main {
 
             var limiters = clients.map(c -> c.getRateLimiter("api"));
             limiters.a().trySetRate(RateType.OVERALL, 3, HOUR);
-            limit(limiters, limiter -> limiter.tryAcquire(), () -> limiters.a().setRate(RateType.OVERALL, 3, HOUR));
+            limit(limiters, limiter -> limiter.tryAcquire(), () -> limiters.a().setRate(RateLimiterArgs.of(RateType.OVERALL, 3, HOUR)));
         });
     }
 }

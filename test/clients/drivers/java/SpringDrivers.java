@@ -34,7 +34,7 @@ class SpringDrivers extends Main {
             var caches = connections.map(factory -> RedisCacheManager.create(factory).getCache("prices"));
             check("computed once", List.of(caches.a().get("book", () -> 10), caches.b().get("book", () -> 12)), List.of(10, 10));
             check("putIfAbsent", caches.b().putIfAbsent("book", 9).get(), 10);
-            caches.b().clear();
+            caches.b().invalidate(); // clear does not wait for the server
             check("cleared", caches.a().get("book"), null);
         });
         drivers.put("spring-session", () -> {

@@ -75,5 +75,5 @@ async function nextHandler(handler, client) {
   check('other tag', (await a.get('/films', meta)).value.data, 'films')
 }
 
-drivers['next-neshca'] = () => nextHandler('@neshca/cache-handler/redis-strings', 'redis')
-drivers['next-fortedigital'] = () => nextHandler('@fortedigital/nextjs-cache-handler/redis-strings', 'redis5')
+drivers['next-neshca'] = () => nextHandler('@neshca/cache-handler/redis-strings', 'redis') // This handler requires node-redis 4 by that name.
+drivers['next-fortedigital'] = () => nextHandler('@fortedigital/nextjs-cache-handler/redis-strings', 'redis6')

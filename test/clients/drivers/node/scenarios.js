@@ -24,7 +24,7 @@ const both = (make) => Promise.all(addresses.map(make))
 const ioredis = (at) => new (load('ioredis'))(at.url)
 
 /** @param {string} url */
-const nodeRedis = (url, name = 'redis5') => load(name).createClient({ url }).connect()
+const nodeRedis = (url, name = 'redis6') => load(name).createClient({ url }).connect()
 
 /** @param {string} what @param {unknown} got @param {unknown} want */
 function check(what, got, want) {

@@ -9,8 +9,10 @@ drivers['connect-redis'] = async () => {
     request.session.visits = (request.session.visits ?? 0) + 1
     request.session.save(() => response.json(request.session.visits))
   }
+  // The package exports its module only to import, which ignores NODE_PATH.
+  const { RedisStore } = load(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`)
   const [a, b] = await both(async (at) => {
-    const store = new (load('connect-redis').RedisStore)({ client: await nodeRedis(at.url) })
+    const store = new RedisStore({ client: await nodeRedis(at.url) })
     return serve(load('express')().use(load('express-session')({ store, secret: 'test', resave: false, saveUninitialized: false }), visit))
   })
   const headers = { cookie: (await fetch(a)).headers.getSetCookie()[0].split(';')[0] }
