@@ -23,8 +23,12 @@ import (
 func (v *service) unreadyReasons(st *cache.Status) []cache.Reason {
 	st.Stopping = st.Stopping || v.stopping.Load()
 	why := health.Reasons(st)
-	if v.loadsRedisData.Load() {
+	switch {
+	case v.loadsRedisData.Load():
 		why = append(why, cache.Reason{Name: cache.ReasonRegion, Why: "loading " + v.options.redisData})
+	// The probes are served before the Redis ports are open, and the service exits if one of them is taken.
+	case len(v.clients.addresses) > 0 && v.resp.Load() == nil:
+		why = append(why, cache.Reason{Name: cache.ReasonRegion, Why: "the ports for Redis clients are not open yet"})
 	}
 	if v.options.ReadyNodes <= 0 || v.wasComplete.Load() {
 		return why

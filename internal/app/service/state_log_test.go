@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
+	"lateral/internal/ops/health"
+	"lateral/internal/redis/resp"
 )
 
 // A node of a large mesh polls its state less often, but only once it is ready.
@@ -73,5 +75,18 @@ func TestStateLog(t *testing.T) {
 		if got := b.String(); got != step.says {
 			t.Errorf("step %d says\n%swant\n%s", i, got, step.says)
 		}
+	}
+}
+
+// A service that is about to fail on a taken Redis port must not pass lateral ready first.
+func TestServiceIsUnreadyUntilItsRedisPortsAreOpen(t *testing.T) {
+	v := &service{options: &Options{}, clients: &listeners{addresses: make([]address, 1)}}
+	st := cache.Status{}
+	if why := v.unreadyReasons(&st); len(why) != 1 || health.Serves(&st, why) {
+		t.Errorf("before the ports are open, the reasons = %v, want one that also fails the check of serving", why)
+	}
+	v.resp.Store(&resp.Server{})
+	if why := v.unreadyReasons(&st); len(why) != 0 {
+		t.Errorf("with open ports, the reasons = %v, want none", why)
 	}
 }
