@@ -151,6 +151,8 @@ func TestSentinelMatchesValkey(t *testing.T) {
 		s.CLI("SENTINEL", "SET", "mymaster", "down-after-milliseconds", "4000", "failover-timeout", "8000")
 	}
 	hosts := startFailoverCluster(t, true).Hosts
+	// With its default of half a second, only Lateral would report a host that a busy machine has paused.
+	hosts[0].Type("lateral config set down-after 4s")
 	c := &comparison{t: t, mode: sentinelMode, seen: map[string]bool{},
 		dialValkey:  func() *respconn.Conn { return respconn.Dial(t, sentinels[2].Addr()) },
 		dialLateral: func() *respconn.Conn { return dialFrom(t, hosts[0], hosts[2].Addr.String()+":"+viaSentinel) }}
