@@ -115,6 +115,15 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	for _, st := range running {
 		o.OwnPIDs = append(o.OwnPIDs, st.PID)
 	}
+	// A service that hangs still holds its ports, and must not be taken for another program.
+	for _, a := range answers {
+		if a.Err == nil {
+			continue
+		}
+		if pid, _ := sysinfo.ProbeUnixSocket(a.Client.Socket); pid > 0 {
+			o.OwnPIDs = append(o.OwnPIDs, pid)
+		}
+	}
 	if len(o.Groups) > 0 && wantMembers(services) {
 		o.Neighbours = findNeighbours(running, services, c.Listen)
 	}
@@ -126,7 +135,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	// Then add this package's own checks. Some of them need a running service.
 	o.Checks = append(o.Checks, advertisedAddresses(services), security(running, list), diskTier(list),
 		remoteTier(services), persistence(running, list...))
-	if len(running) == 0 && len(c.Config) == 0 {
+	if len(answers) == 0 && len(c.Config) == 0 {
 		o.Checks = append(o.Checks, noService(c.NoService(web.SystemDir), list))
 	}
 	if len(running) > 0 {
