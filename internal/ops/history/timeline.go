@@ -163,7 +163,8 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	nouns := health.NounsOf(m.nodeStatus())
 	out.Members, out.Events, out.Notes = slices.Compact(out.Members), dropRepeatedPrimaryEvents(mergeFindings(out.Events, nouns)), absent.notes()
 	p := plotter{sum, sum.total(metricUp, q.Points)}
-	p.hideLostPoints(int(backupEvery/time.Second/time.Duration(q.Step)) + 1)
+	// A backup ends at a whole step of the coarse resolution, so it lags by more than backupEvery.
+	p.hideLostPoints(int(2*backupEvery/time.Second/time.Duration(q.Step)) + 1)
 	out.Charts, out.Latency = charts(p, s.Overview, nouns), p.recentLatency(q.Step)
 	return out, nil
 }
