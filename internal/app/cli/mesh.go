@@ -52,7 +52,7 @@ func (c *meshCmd) Run(ctx context.Context, s *console.Streams) error {
 }
 
 // ask surveys the mesh once, and reports whether it passes. The health check involves the other
-// hosts, so it is skipped while the local services know that the mesh is incomplete.
+// hosts, so --wait skips it while the local services know that the mesh is incomplete.
 func (c *meshCmd) ask(ctx context.Context) (r *inspect.Report, good bool, err error) {
 	r, err = surveyAll(ctx, &c.Locator, c.Service, c.Nodes)
 	if err != nil {
@@ -61,7 +61,7 @@ func (c *meshCmd) ask(ctx context.Context) (r *inspect.Report, good bool, err er
 	if c.Wait > 0 {
 		r.AllowChange()
 	}
-	if r.Complete {
+	if r.Complete || c.Wait <= 0 {
 		r.Evaluate(ctx)
 	}
 	return r, c.passes(r), nil

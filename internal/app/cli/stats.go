@@ -142,11 +142,7 @@ func printEndpoint(s *console.Screen, e *cache.EndpointStatus, now time.Time) {
 	s.Printf("\n  %s, cluster %s, listens on %s, %s\n", s.Paint(console.Bold, "Peers of "+s.Nouns.Endpoint(e.Endpoint)), e.Cluster, console.OrDash(e.Listen), e.Discovery)
 	t := &console.Table{Head: []string{"peer", "protocol", "dir", "lag", "behind", "shared " + s.Nouns.Region() + "s", "clock skew", "up"}, Right: map[int]bool{5: true}}
 	for _, l := range e.Links {
-		protocol := l.Protocol
-		if protocol == "mesh" {
-			protocol = s.Nouns.Either(protocol, "lateral")
-		}
-		t.Add(s.Nouns.Name(health.PartyName(l.To)), protocol, l.Direction, inspect.LagText(l.Lag), inspect.BehindText(l, e.Stable),
+		t.Add(s.Nouns.Name(health.PartyName(l.To)), inspect.ProtocolText(l, s.Nouns), l.Direction, inspect.LagText(l.Lag), inspect.BehindText(l, e.Stable),
 			len(l.Regions), l.Skew.Round(time.Millisecond), now.Sub(l.Since).Round(time.Second))
 	}
 	if len(t.Rows) > 0 {

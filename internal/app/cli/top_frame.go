@@ -71,6 +71,9 @@ func (f *topFrame) draw(now, before *topSample) []byte {
 	f.nouns = health.NounsOf(now.nodes...)
 	s := &console.Screen{Writer: &b, Colours: f.colours, Width: f.width}
 	f.summary(s, now)
+	if len(now.nodes) == 0 {
+		return b.Bytes()
+	}
 	f.persistence(s, now)
 	f.printOverview(s, now)
 	s.Printf("\n")
@@ -91,7 +94,7 @@ func (f *topFrame) draw(now, before *topSample) []byte {
 	return f.crop(s, b.Bytes())
 }
 
-// summary prints one line with the numbers of links and nodes, and the verdict if there is a problem.
+// summary prints one line with the numbers of links and nodes, and the verdict.
 func (f *topFrame) summary(s *console.Screen, now *topSample) {
 	if len(now.nodes) == 0 {
 		s.Printf("%s\n", s.Paint(console.Red, f.truncate("no service responds")))
@@ -108,9 +111,9 @@ func (f *topFrame) summary(s *console.Screen, now *topSample) {
 	}
 	color := console.Green
 	if !r.Healthy {
-		text, color = text+", "+console.Escape(r.Status.Summary), console.Red
+		color = console.Red
 	}
-	s.Printf("%s\n", s.Paint(color, f.truncate(text)))
+	s.Printf("%s\n", s.Paint(color, f.truncate(text+", "+console.Escape(r.Status.Summary))))
 }
 
 // persistence prints a line for each service that keeps regions on disk.

@@ -100,7 +100,11 @@ func (f *topFrame) printOverview(s *console.Screen, now *topSample) {
 		line(console.Faint, note)
 	}
 	for _, e := range h.timeline.Events[max(len(h.timeline.Events)-topEvents, 0):] {
-		line(console.Faint, time.Unix(e.Since, 0).Format(time.TimeOnly)+"  "+e.Saw)
+		text := time.Unix(e.Since, 0).Format(time.TimeOnly) + "  " + e.Saw
+		if e.Cause != "" {
+			text += "; " + e.Cause
+		}
+		line(console.Faint, text)
 	}
 }
 

@@ -25,7 +25,7 @@ import (
 func looks(at time.Duration, n uint64) *topSample {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC).Add(at)
 	links := cache.MeshStatus{Complete: true, Expected: 1, Present: 1, Nodes: 2}
-	l := &topSample{report: &inspect.Report{MeshStatus: links, Healthy: true, Status: &health.Status{Healthy: true}}}
+	l := &topSample{report: &inspect.Report{MeshStatus: links, Healthy: true, Status: &health.Status{Healthy: true, Summary: "healthy"}}}
 	for i, service := range []string{"groupware", "admindaemon"} {
 		st := cache.Status{Service: service, Node: service, Now: now}
 		for j, region := range []string{"User", "SessionCache", "OXFolderCache"} {
@@ -245,7 +245,7 @@ func TestTopSpeaksOfDatabases(t *testing.T) {
 	l.report.Nouns = textfmt.Redis
 	f := topFrame{sortColumn: columnOf("gets"), keys: true}
 	text := string(f.draw(l, nil))
-	if word := regexp.MustCompile(`mesh|egion|RespDB|lements`).FindString(text); word != "" || !strings.Contains(text, "1 of 1 links, 2 hosts") {
+	if word := regexp.MustCompile(`mesh|egion|RespDB|lements`).FindString(text); word != "" || !strings.Contains(text, "1 of 1 links, 2 hosts, healthy") {
 		t.Errorf("top shows %q, want the links and hosts in the words of Redis:\n%s", word, text)
 	}
 }

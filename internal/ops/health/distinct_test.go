@@ -72,3 +72,13 @@ func TestTilesShowTheVerdict(t *testing.T) {
 		}
 	}
 }
+
+// The tile of requests is not green while a problem of another topic keeps clients from being served.
+func TestTileOfRequestsShowsWhyClientsAreRefused(t *testing.T) {
+	for _, c := range Conditions {
+		s := Status{Problems: []Problem{c.Describe(Problem{})}}
+		if got := (Tile{Topic: TopicSpeed}).Showing(&s); (c.obstacle || c.Code == TooFewCopies) && got.Level == OK {
+			t.Errorf("with the problem %s, the tile of requests = %+v, want a warning or a failure", c.Code, got)
+		}
+	}
+}

@@ -185,7 +185,7 @@ func (s *Status) dropConsequences() {
 			// Refused commands are explained by any problem that causes refusals, whatever its
 			// subject.
 			if p.Code == Refusals {
-				return cause.Condition().Unready != "" || cause.Condition().obstacle || slices.Contains(refusingCodes, cause.Code)
+				return cause.Condition().Unready != "" || cause.causesRefusals()
 			}
 			// The subject of this warning is a directory, so compare the nodes.
 			if p.Code == DiskTooSmall {
@@ -203,6 +203,10 @@ func (s *Status) dropConsequences() {
 // refusingCodes are conditions under which clients get errors, and which therefore explain
 // Refusals.
 var refusingCodes = []string{MemoryRefusing, cache.FaultUnwritable, RegionFull, TooFewCopies}
+
+func (p *Problem) causesRefusals() bool {
+	return p.Condition().obstacle || slices.Contains(refusingCodes, p.Code)
+}
 
 // shortenNames replaces the names of hosts and databases with the short names that users know. It
 // must run after merging, which matches reports by their full names.

@@ -35,6 +35,10 @@ type Tile struct {
 func (t Tile) Showing(s *Status) Tile {
 	problems, warnings := s.Distinct()
 	ofTopic := slices.DeleteFunc(slices.Concat(problems, warnings), func(p Problem) bool {
+		// The verdict leaves out the refusals that such a problem causes, so the tile of requests shows the cause.
+		if t.Topic == TopicSpeed && p.causesRefusals() {
+			return false
+		}
 		return cmp.Or(p.Condition().Topic, TopicMesh) != t.Topic // a newer peer may send an unknown code
 	})
 	if len(ofTopic) == 0 {

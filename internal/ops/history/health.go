@@ -251,10 +251,12 @@ func quietTiles(sum liveStatus, st *cache.Status, members int, replicas replicaC
 	if health.Standalone(st) {
 		mesh.Headline, mesh.Detail = "Standalone", "to add a host: lateral invite"
 	}
-	switch missing := missingReplica(st); {
-	case missing != nil:
-		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, "Replica down", textfmt.Host(missing.Name)+" is "+health.PhaseOf(missing)
-		if missing.Primary {
+	switch lagging := outOfSyncHost(st); {
+	case lagging != nil:
+		agreement.Level, agreement.Headline, agreement.Detail = health.Warning, "Replica down", textfmt.Host(lagging.Name)+" is "+health.PhaseOf(lagging)
+		if lagging.State != cache.HostMissing {
+			agreement.Headline = "Not in sync"
+		} else if lagging.Primary {
 			agreement.Headline = "Primary down"
 		}
 	case sum.Unconfirmed:
@@ -265,13 +267,13 @@ func quietTiles(sum liveStatus, st *cache.Status, members int, replicas replicaC
 	return []health.Tile{mesh, agreement, loss, speed}
 }
 
-// missingReplica returns a listed host that holds keys and is down, or nil if there is none.
-func missingReplica(st *cache.Status) *cache.HostStatus {
+// outOfSyncHost returns a listed host that holds keys and is down or behind, or nil if there is none.
+func outOfSyncHost(st *cache.Status) *cache.HostStatus {
 	if st.Order == nil {
 		return nil
 	}
 	for i, h := range st.Order.Hosts {
-		if h.State == cache.HostMissing && !h.Witness {
+		if h.State != cache.HostCurrent && !h.Witness {
 			return &st.Order.Hosts[i]
 		}
 	}

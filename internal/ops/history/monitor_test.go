@@ -246,3 +246,13 @@ func TestLostSecondsOfAKilledMemberAreAGap(t *testing.T) {
 		}
 	}
 }
+
+// The verdict may list only the cause of a replica's lag, such as its disk. The tile must still show the lag.
+func TestReplicationTileShowsAReplicaThatIsBehind(t *testing.T) {
+	for state, want := range map[string]string{cache.HostCurrent: "In sync", cache.HostBehind: "Not in sync", cache.HostMissing: "Replica down"} {
+		st := cache.Status{Order: &cache.OrderStatus{Hosts: []cache.HostStatus{{Name: "a", Primary: true, State: cache.HostCurrent}, {Name: "b", State: state}}}}
+		if got := quietTiles(liveStatus{}, &st, 2, replicaComparison{})[1]; got.Headline != want {
+			t.Errorf("with a replica that is %s, the tile = %+v, want %q", state, got, want)
+		}
+	}
+}

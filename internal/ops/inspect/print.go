@@ -5,6 +5,7 @@ package inspect
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -56,8 +57,10 @@ func Print(s *console.Screen, r *Report) {
 	if !r.allStandalone {
 		printReplications(s, r.Replication)
 	}
-	for _, note := range r.Notes {
-		s.Printf("%s\n", note)
+	for i, note := range r.Notes {
+		if !slices.Contains(r.Notes[:i], note) {
+			s.Printf("%s\n", note)
+		}
 	}
 	for _, f := range r.Faults {
 		s.Printf("%s\n", s.Paint(console.Red, f.Text))
@@ -75,7 +78,8 @@ func Print(s *console.Screen, r *Report) {
 		s.Printf("%s\n", hint)
 	}
 	s.Printf("%s\n", s.Paint(c, r.Summary()))
-	if r.Complete && r.Status != nil && !r.Status.Healthy {
+	// A missing link has been explained above, but any other cause is only in the verdict.
+	if (r.Complete || r.linksComplete) && r.Status != nil && !r.Status.Healthy {
 		s.Printf("%s; see lateral status\n", s.Paint(console.Red, console.Escape(r.Status.Summary)))
 	}
 }
@@ -83,7 +87,7 @@ func Print(s *console.Screen, r *Report) {
 func printLinks(s *console.Screen, links []cache.LinkStatus) {
 	t := &console.Table{Head: []string{"from", "to", "dir", "local", "remote", "pid", "protocol", "lag", "latency (p50, p99, max)"}}
 	for _, l := range links {
-		t.Add(s.Nouns.Name(health.PartyName(l.From)), s.Nouns.Name(health.PartyName(l.To)), l.Direction, l.Local, l.Remote, pidText(l.To.PID), l.Protocol, LagText(l.Lag), RoundTripText(l.Travel.Minute))
+		t.Add(s.Nouns.Name(health.PartyName(l.From)), s.Nouns.Name(health.PartyName(l.To)), l.Direction, l.Local, l.Remote, pidText(l.To.PID), ProtocolText(l, s.Nouns), LagText(l.Lag), RoundTripText(l.Travel.Minute))
 	}
 	s.Table("", t)
 }

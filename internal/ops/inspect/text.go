@@ -8,6 +8,7 @@ import (
 
 	"lateral/internal/app/console"
 	"lateral/internal/base/cache"
+	"lateral/internal/base/textfmt"
 )
 
 // StandaloneText describes a standalone node, which is not expected to have peers.
@@ -96,4 +97,12 @@ func startAdvice(service string) string {
 		return "start it with lateral run, or with systemctl start lateral"
 	}
 	return "start it with lateral run --service " + service + " --config FILE, or with systemctl start lateral@" + service
+}
+
+// ProtocolText returns the protocol of a link as it is shown to people.
+func ProtocolText(l cache.LinkStatus, nouns textfmt.Nouns) string {
+	if l.Protocol == "mesh" {
+		return nouns.Either(l.Protocol, "lateral")
+	}
+	return l.Protocol
 }
