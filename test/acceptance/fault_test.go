@@ -375,13 +375,16 @@ func TestLinksOutliveDiscovery(t *testing.T) {
 	for _, h := range s.Hosts {
 		h.Run("iptables", "-A", "INPUT", "-p", "udp", "-j", "DROP")
 	}
-	// After MemberTimeout, members are marked stale but stay linked.
+	// After MemberTimeout, members are marked stale but stay linked, and lateral mesh fails for the lost multicast.
 	lab.Eventually(t, lab.MaxWait, func() error {
-		if out := s.must(s.Hosts[0], "mesh", "--json"); strings.Contains(out, `"complete": true`) || strings.Contains(out, `"complete":true`) {
-			return s.stale(s.Hosts[0])
+		st, code := s.mesh(s.Hosts[0])
+		if !st.Complete || st.Present != 7 {
+			t.Fatalf("%d of 7 links are up after announcements stopped; missing: %+v", st.Present, st.Missing)
 		}
-		t.Fatal("a link was closed because announcements stopped")
-		return nil
+		if code != 1 {
+			return fmt.Errorf("exit status of lateral mesh = %d, want 1", code)
+		}
+		return s.stale(s.Hosts[0])
 	})
 	s.complete(4, 7)
 }
