@@ -56,13 +56,12 @@ func TestStateDirectory(t *testing.T) {
 	h.Run("chmod", "700", data)
 	expect(false, "", "chmod")
 
-	expect(true, "", "64.0 MiB")
+	expect(true, "disk", "almost no space left")
 	h.Run("sh", "-c", "! head -c 2M /dev/zero > state/ballast")
 	h.Run("lateral", "put", "R", "k", strings.Repeat("v", 10_000), "--runtime-dir", "run")
-	expect(true, "disk", "")
+	expect(true, "disk", "no space left on device")
 	h.Run("mount", "-o", "remount,size=128m", "state")
 	expect(false, "disk", "")
-	expect(false, "", "df -h")
 
 	start(hosts[1])
 	expect(true, "persist-differs", hosts[1].Name+"/s")
