@@ -9,6 +9,7 @@ import (
 
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/wire"
+	"lateral/internal/transfer/migration"
 	"lateral/internal/transfer/respclient"
 )
 
@@ -31,8 +32,8 @@ func migratedKeys(args [][]byte) (first, last int) {
 	return 3, 3
 }
 
-func parseMigration(args [][]byte) (*migration, error) {
-	m := &migration{Address: net.JoinHostPort(string(args[1]), string(args[2])), Keys: textsOf(args[3:4])}
+func parseMigration(args [][]byte) (*migration.Request, error) {
+	m := &migration.Request{Address: net.JoinHostPort(string(args[1]), string(args[2])), Keys: textsOf(args[3:4])}
 	for rest := args[migrateOptions:]; len(rest) > 0; {
 		used := 1
 		switch word := rest[0]; {

@@ -1,6 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package admin
+// Package migration implements the MIGRATE command, which moves keys to another server. Redis
+// blocks all clients while it does that. This package instead acts as a client of both servers, and
+// so works in every region mode. It watches a key, copies it, and removes it locally unless it was
+// written in the meantime.
+package migration
 
 import (
 	"context"
@@ -15,13 +19,8 @@ import (
 	"lateral/internal/transfer/respclient"
 )
 
-// This file implements the MIGRATE command, which moves keys to another server. Redis
-// blocks all clients while it does that. Lateral instead acts as a client of both servers, and
-// so works in every region mode. It watches a key, copies it, and removes it locally unless it was
-// written in the meantime.
-
-// A migration holds the arguments of a MIGRATE command.
-type migration struct {
+// A Request holds the arguments of a MIGRATE command.
+type Request struct {
 	Address       string
 	Database      int64         // the database on the remote server
 	Timeout       time.Duration // limits each wait for the remote server
@@ -32,25 +31,25 @@ type migration struct {
 
 // Run moves the keys from a database of the local server, and returns the status reply of MIGRATE.
 // An error of type respclient.Error starts with its Redis error code.
-func (r *migration) Run(ctx context.Context, local net.Conn, database int) (status string, err error) {
+func (r *Request) Run(ctx context.Context, local net.Conn, database int) (status string, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // closes the remote connection
-	m := &keyMover{migration: r, local: respclient.New(local, 0)}
+	m := &mover{Request: r, local: respclient.New(local, 0)}
 	return m.run(ctx, database)
 }
 
-type keyMover struct {
-	*migration
+type mover struct {
+	*Request
 	local, remote *respclient.Conn // remote is nil until there is a key to send
 	// the RDB version that the remote server supports; 0 until a value needs more than Redis 6
 	version rdb.Version
 }
 
-// A migrationTargetError is a failure that affects only one key, usually an error reply from the remote
+// A targetError is a failure that affects only one key, usually an error reply from the remote
 // server. The remaining keys are still moved.
-type migrationTargetError struct{ error }
+type targetError struct{ error }
 
-func (m *keyMover) run(ctx context.Context, database int) (status string, err error) {
+func (m *mover) run(ctx context.Context, database int) (status string, err error) {
 	_, err = m.local.Do("SELECT", strconv.Itoa(database))
 	status = "NOKEY"
 	var refused error
@@ -60,7 +59,7 @@ func (m *keyMover) run(ctx context.Context, database int) (status string, err er
 		if found {
 			status = "OK"
 		}
-		if target, ok := err.(migrationTargetError); ok {
+		if target, ok := err.(targetError); ok {
 			if refused == nil {
 				refused = target.error
 			}
@@ -73,11 +72,11 @@ func (m *keyMover) run(ctx context.Context, database int) (status string, err er
 	return status, err
 }
 
-// maxMoveAttempts is how many times a key is sent if it keeps changing during the move.
-const maxMoveAttempts = 10
+// maxAttempts is how many times a key is sent if it keeps changing during the move.
+const maxAttempts = 10
 
-func (m *keyMover) move(ctx context.Context, key string) (found bool, err error) {
-	for try := range maxMoveAttempts {
+func (m *mover) move(ctx context.Context, key string) (found bool, err error) {
+	for try := range maxAttempts {
 		sent := try > 0
 		read, err := m.local.Pipeline([]string{"UNWATCH"}, []string{"WATCH", key}, []string{"PTTL", key}, []string{"DUMP", key})
 		if err == nil {
@@ -111,7 +110,7 @@ func (m *keyMover) move(ctx context.Context, key string) (found bool, err error)
 	return true, errors.New("the key has too many concurrent writes; the target has an older copy of it")
 }
 
-func (m *keyMover) send(ctx context.Context, key string, ttl int64, payload string, replace bool) error {
+func (m *mover) send(ctx context.Context, key string, ttl int64, payload string, replace bool) error {
 	if m.remote == nil {
 		if err := m.connect(ctx); err != nil {
 			return err
@@ -136,7 +135,7 @@ func (m *keyMover) send(ctx context.Context, key string, ttl int64, payload stri
 // connect dials the remote server, authenticates and selects the database. It sends no
 // client-chosen data until the server has answered a PING like Redis. This prevents MIGRATE from
 // being used to send requests to servers of other protocols.
-func (m *keyMover) connect(ctx context.Context) error {
+func (m *mover) connect(ctx context.Context) error {
 	dialer := net.Dialer{Timeout: m.Timeout}
 	conn, err := dialer.DialContext(ctx, "tcp", m.Address)
 	if errors.Is(err, syscall.ECONNREFUSED) { // Redis reports a refused connection as a write error
@@ -149,40 +148,40 @@ func (m *keyMover) connect(ctx context.Context) error {
 	context.AfterFunc(ctx, m.remote.Close)
 	pong, err := m.remote.Do("PING")
 	if pong.Text != "PONG" && !respclient.Is(err, "NOAUTH") && !respclient.Is(err, "NOPERM") {
-		return errMigrationIO
+		return errIO
 	}
 	err = m.logIn()
 	if err == nil {
 		err = m.doRemote("SELECT", strconv.FormatInt(m.Database, 10))
 	}
-	if target, ok := err.(migrationTargetError); ok { // unwrap the error, so that it stops the whole migration
+	if target, ok := err.(targetError); ok { // unwrap the error, so that it stops the whole migration
 		return target.error
 	}
 	return err
 }
 
-func (m *keyMover) logIn() error {
+func (m *mover) logIn() error {
 	if m.Login == nil {
 		return nil
 	}
 	return m.doRemote(append([]string{"AUTH"}, m.Login...)...)
 }
 
-const errMigrationIO = respclient.Error("IOERR error or timeout reading to target instance")
+const errIO = respclient.Error("IOERR error or timeout reading to target instance")
 
-func (m *keyMover) doRemote(words ...string) error {
+func (m *mover) doRemote(words ...string) error {
 	_, err := m.remote.Do(words...)
 	if refusal, ok := err.(respclient.Error); ok {
-		return migrationTargetError{respclient.Error("ERR Target instance replied with error: " + string(refusal))}
+		return targetError{respclient.Error("ERR Target instance replied with error: " + string(refusal))}
 	}
 	if err != nil {
-		return errMigrationIO
+		return errIO
 	}
 	return nil
 }
 
 // convert re-encodes a DUMP payload in an RDB version that the remote server can load.
-func (m *keyMover) convert(payload string) (string, error) {
+func (m *mover) convert(payload string) (string, error) {
 	if rdb.PayloadVersion(payload) == rdb.Redis6 {
 		return payload, nil
 	}
@@ -200,7 +199,7 @@ func (m *keyMover) convert(payload string) (string, error) {
 	}
 	converted, err := rdb.AppendPayload(make([]byte, 0, len(payload)+len(payload)/16), &value, m.version)
 	if err != nil {
-		return "", migrationTargetError{errors.New("the target does not support TTLs on hash fields")}
+		return "", targetError{errors.New("the target does not support TTLs on hash fields")}
 	}
 	return borrow.String(converted), nil
 }
