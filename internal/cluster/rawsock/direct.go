@@ -5,11 +5,20 @@ package rawsock
 import (
 	"io"
 	"net"
+
+	"lateral/internal/base/invariant"
 )
 
 // Direct returns a listener whose connections read and write with raw system calls, for a server
 // that expects a net.Conn. One goroutine at a time may read such a connection, and one may write it.
-func Direct(ln net.Listener) net.Listener { return directListener{ln} }
+func Direct(ln net.Listener) net.Listener {
+	// The race detector learns only from ordinary system calls that a request precedes its handler. It would
+	// report false races in the tests of programs that serve the HTTP API.
+	if invariant.Enabled {
+		return ln
+	}
+	return directListener{ln}
+}
 
 type directListener struct{ net.Listener }
 
