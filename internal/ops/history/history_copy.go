@@ -87,21 +87,16 @@ func (m *Monitor) exchangeCopies(ctx context.Context) {
 	}
 }
 
-// copyEvents updates this node's copy of the neighbour's events.
+// copyEvents updates this node's copy of the neighbour's events, and of the latest step of its plots.
 func (m *Monitor) copyEvents(ctx context.Context) {
 	m.withNeighbour(func(p peer) error {
 		if p.HubOf != 0 { // This is a light host, and hundreds of those may have the same neighbour.
 			return nil
 		}
-		m.mu.Lock()
-		c := m.copies[p.Peer]
-		lacksPlots := c == nil || c.store.end == 0
-		m.mu.Unlock()
 		// Readers use the newest copy, so a copy with only events would hide the plots on another member.
-		if lacksPlots {
-			if err := m.copyFrom(ctx, p, p.Peer); err != nil {
-				return err
-			}
+		// This asks for nothing until another step of the plots is complete.
+		if err := m.copyFrom(ctx, p, p.Peer); err != nil {
+			return err
 		}
 		return m.copyEventsOf(ctx, p, p.Peer)
 	})

@@ -104,7 +104,7 @@ func TestJournalKeepsRareEvents(t *testing.T) {
 }
 
 func TestPercentiles(t *testing.T) {
-	p := plotter{seriesTable{bucketKey(metricLatency, 4): {98, 0}, bucketKey(metricLatency, 11): {2, 0}}, []float32{1, 1}}
+	p := plotter{seriesTable{bucketKey(metricLatency, 4): {98, 0}, bucketKey(metricLatency, 11): {2, 0}}, []float32{1, 1}, make([]bool, 2)}
 	lines := p.percentiles(metricLatency)
 	if got := Seconds.Format(float64(lines[0].Values[0])) + ", " + Seconds.Format(float64(lines[2].Values[0])); got != "12 µs, 1.5 ms" || lines[0].Values[1] != NoData {
 		t.Errorf("p50, p99 = %s from %v, want 12 µs, 1.5 ms and then no data", got, lines)
@@ -209,7 +209,7 @@ func TestDepartures(t *testing.T) {
 // recentLatency computes percentiles over the requests of the last minute, and ignores older samples.
 func TestRecentLatency(t *testing.T) {
 	fast, slow := bucketKey(metricLatency, 4), bucketKey(metricLatency, 11)
-	p := plotter{seriesTable{fast: {0, 98, 0}, slow: {1000, 0, 2}}, []float32{1, 1, 1}}
+	p := plotter{seriesTable{fast: {0, 98, 0}, slow: {1000, 0, 2}}, []float32{1, 1, 1}, make([]bool, 3)}
 	if l := p.recentLatency(30); l == nil || l.P50 > 16e-6 || l.P99 < 1e-3 {
 		t.Errorf("latency = %+v, want p50 up to 16 µs and p99 of at least 1 ms", l)
 	}
@@ -230,19 +230,20 @@ func TestStartIsNoFailureOfTheOtherHosts(t *testing.T) {
 	}
 }
 
-// The seconds that a killed member had not backed up yet are a gap in the plots, and not a drop to zero.
-func TestLostSecondsOfAKilledMemberAreAGap(t *testing.T) {
-	writes, down := seriesKey{metric: metricWrites}, seriesKey{metricDown, "web1"}
-	for name, c := range map[string]struct{ recorded, down, want []float32 }{
-		"a kill":                 {[]float32{2, 2, 1, 1, 1}, []float32{0, 0, 0, 0, 1}, []float32{9, 9, NoData, NoData, 5}},
-		"a clean stop":           {[]float32{2, 2, 1, 1, 1}, []float32{0, 0, 0, 0, 0}, []float32{9, 9, 0, 0, 5}},
-		"a cut link":             {[]float32{2, 2, 2, 2, 2}, []float32{0, 0, 0, 0, 1}, []float32{9, 9, 0, 0, 5}},
-		"a much earlier absence": {[]float32{2, 1, 1, 1, 1}, []float32{0, 0, 0, 0, 1}, []float32{9, 9, 0, 0, 5}},
+// The last seconds of a member that has exited are a gap in the plots, and not a drop to zero. What the other
+// members have measured in that time stays.
+func TestLostSecondsOfAMemberAreAGap(t *testing.T) {
+	for name, c := range map[string]struct{ recorded, writes, want []float32 }{
+		"the primary exits":       {[]float32{1, 1, 0, 0, 0}, []float32{9, 9, 0, 0, 5}, []float32{9, 9, NoData, NoData, 5}},
+		"the witness exits":       {[]float32{1, 1, 0, 0, 0}, []float32{9, 9, 8, 7, 5}, []float32{9, 9, 8, 7, 5}},
+		"the clients pause":       {[]float32{1, 1, 1, 1, 1}, []float32{9, 9, 0, 0, 5}, []float32{9, 9, 0, 0, 5}},
+		"a member starts":         {[]float32{0, 0, 0, 1, 1}, []float32{0, 0, 0, 0, 5}, []float32{0, 0, 0, 0, 5}},
+		"a member has stayed off": {[]float32{1, 0, 0, 0, 0}, []float32{9, 0, 0, 0, 0}, []float32{9, NoData, NoData, 0, 0}},
 	} {
-		p := plotter{seriesTable{writes: {9, 9, 0, 0, 5}, down: c.down}, c.recorded}
-		p.hideLostPoints(2)
+		p := plotter{seriesTable{{metric: metricWrites}: c.writes}, []float32{1, 1, 1, 1, 1}, make([]bool, 5)}
+		markLostPoints(p.lost, c.recorded, 2)
 		if got := p.line("writes", p.sum(metricWrites)).Values; !slices.Equal(got, c.want) {
-			t.Errorf("writes after %s = %v, want %v", name, got, c.want)
+			t.Errorf("%s: writes = %v, want %v", name, got, c.want)
 		}
 	}
 }

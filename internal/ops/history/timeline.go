@@ -127,7 +127,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	slices.SortStableFunc(reports, func(a, b historyReport) int {
 		return cmp.Compare(cmp.Or(b.Copy, math.MaxInt64), cmp.Or(a.Copy, math.MaxInt64))
 	})
-	sum, seen := seriesTable{}, map[string]bool{}
+	sum, seen, lost := seriesTable{}, map[string]bool{}, make([]bool, q.Points)
 	for _, r := range reports {
 		name := clipText(r.Member)
 		if r.Copy != 0 {
@@ -137,7 +137,9 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 			missing[name] = errors.New("it is not connected; the plots include its history until " + Seconds.Format(float64(now-r.Copy)) + " ago")
 		}
 		seen[name] = true
-		for k, values := range r.table(q.Points) {
+		table := r.table(q.Points)
+		markLostPoints(lost, table.total(metricUp, q.Points), int(maxUncopiedSeconds/q.Step))
+		for k, values := range table {
 			// Label the per-process metrics with the member's name, so that they are not summed
 			// across members.
 			if k.metric == metricProcess || k.metric == metricSent || k.metric == metricBehind {
@@ -162,9 +164,7 @@ func (m *Monitor) Timeline(ctx context.Context, s Selection) (Timeline, error) {
 	slices.Sort(out.Members)
 	nouns := health.NounsOf(m.nodeStatus())
 	out.Members, out.Events, out.Notes = slices.Compact(out.Members), dropRepeatedPrimaryEvents(mergeFindings(out.Events, nouns)), absent.notes()
-	p := plotter{sum, sum.total(metricUp, q.Points)}
-	// A backup ends at a whole step of the coarse resolution, so it lags by more than backupEvery.
-	p.hideLostPoints(int(2*backupEvery/time.Second/time.Duration(q.Step)) + 1)
+	p := plotter{sum, sum.total(metricUp, q.Points), lost}
 	out.Charts, out.Latency = charts(p, s.Overview, nouns), p.recentLatency(q.Step)
 	return out, nil
 }
@@ -206,23 +206,22 @@ func charts(p plotter, overview bool, nouns textfmt.Nouns) []Chart {
 type plotter struct {
 	seriesTable
 	recorded []float32 // the number of members that were recording at each point
+	lost     []bool    // the points at which a member's measurements may be missing, so that 0 means unknown
 }
 
-// hideLostPoints marks the points as unrecorded whose measurements were lost with a member that crashed. Its
-// history ends at its last backup, up to most points before the others miss it. A sum would look like a
-// drop in the load there.
-func (p plotter) hideLostPoints(most int) {
-	down := p.sum(metricDown)
-	for missed := 1; missed < len(down); missed++ {
-		if down[missed] == 0 || down[missed-1] > 0 {
-			continue
-		}
-		// Go back to the last point at which more members were recording.
-		for last := missed - 1; last >= max(missed-1-most, 0) && down[last] == 0; last-- {
-			if p.recorded[last] >= p.recorded[missed]+1 {
-				clear(p.recorded[last+1 : missed])
-				break
-			}
+// maxUncopiedSeconds bounds the end of a member's plots that its neighbour has not copied yet: one step of
+// the copy, and the time until the neighbour asks for that step.
+const maxUncopiedSeconds = 15
+
+// markLostPoints sets lost for the points, up to most of them, that follow the end of a member's recording.
+// The member may have served clients then, and its measurements have ended with its process.
+func markLostPoints(lost []bool, recorded []float32, most int) {
+	left := 0
+	for i, up := range recorded {
+		if up > 0 {
+			left = most
+		} else if left > 0 {
+			lost[i], left = true, left-1
 		}
 	}
 }
@@ -232,7 +231,7 @@ func (p plotter) sum(m metric) []float32 { return p.total(m, len(p.recorded)) }
 func (p plotter) line(label string, values []float32) Line {
 	values = slices.Clone(values)
 	for i, members := range p.recorded {
-		if members == 0 {
+		if members == 0 || p.lost[i] && values[i] == 0 {
 			values[i] = NoData
 		}
 	}
