@@ -89,7 +89,7 @@ func (c *Cmd) Run(ctx context.Context, s *console.Streams) error {
 	}
 	answers := c.ask(ctx)
 	running := inspect.Statuses(answers)
-	list, unseen, err := c.services(running)
+	list, unseen, err := c.services(answers)
 	if err != nil {
 		return err
 	}
@@ -180,9 +180,8 @@ func (c *Cmd) survey(parent context.Context, s *console.Streams) error {
 		return err
 	}
 	r := doctor.Cluster(surveys)
-	running := inspect.Statuses(c.ask(parent))
 	// Multicast failures do not matter to hosts that find each other by address.
-	if list, _, _ := c.services(running); len(list) > 0 && !needMulticast(list) {
+	if list, _, _ := c.services(c.ask(parent)); len(list) > 0 && !needMulticast(list) {
 		r = r.WithoutMulticast()
 	}
 	if c.JSON {

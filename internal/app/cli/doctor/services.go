@@ -12,6 +12,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/inspect"
 	"lateral/internal/redis/setting"
 )
 
@@ -19,14 +20,18 @@ import (
 // Otherwise they are the running services plus the enabled but stopped units or, if nothing is
 // running, the services that would start here. The second result has a finding for each running
 // service whose files could not be located.
-func (c *Cmd) services(running []cache.Status) (list []preflight.Service, unseen []doctor.Finding, err error) {
+func (c *Cmd) services(answers []inspect.Answer) (list []preflight.Service, unseen []doctor.Finding, err error) {
 	finder := preflight.Finder{Parse: c.Parse, Properties: c.Properties, Locator: c.Locator}
 	if len(c.Config) > 0 {
 		list, err = finder.Named(c.Config)
 		return list, nil, err
 	}
-	if len(running) == 0 {
+	if len(answers) == 0 {
 		return finder.Default(), nil, nil
+	}
+	running := inspect.Statuses(answers)
+	if len(running) == 0 { // The services hang, so their flags are unknown. The default ports may be another program's.
+		return nil, nil, nil
 	}
 	sets, unseen := runningFiles(running)
 	for i := range running {

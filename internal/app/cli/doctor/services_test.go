@@ -5,14 +5,18 @@
 package doctor
 
 import (
+	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"lateral/internal/app/service"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/doctor"
+	"lateral/internal/ops/inspect"
 )
 
 // The doctor checks multicast only if a node needs it to find peers, and runs the Java checks only if the
@@ -55,5 +59,18 @@ func TestWhatIsChecked(t *testing.T) {
 		if len(o.Groups) != c.groups || len(o.Peers) != c.peers || java != c.java {
 			t.Errorf("%s: %d groups, %d peers, Java %v; want %d, %d, %v", name, len(o.Groups), len(o.Peers), java, c.groups, c.peers, c.java)
 		}
+	}
+}
+
+// The doctor assumes the default flags only if no service runs. A service that hangs may have other ports.
+func TestNoDefaultsForAServiceThatHangs(t *testing.T) {
+	t.Chdir(t.TempDir())
+	c := Cmd{Parse: func([]string, map[string]string) (*service.Options, error) { return nil, errors.New("not parsed") }}
+	c.RuntimeDir = t.TempDir()
+	if list, _, err := c.services(nil); err != nil || len(list) != 1 {
+		t.Errorf("without a service: %d services to check, error %v, want the default one", len(list), err)
+	}
+	if list, _, err := c.services([]inspect.Answer{{Err: context.DeadlineExceeded}}); err != nil || len(list) != 0 {
+		t.Errorf("with a service that hangs: %d services to check, error %v, want none", len(list), err)
 	}
 }
