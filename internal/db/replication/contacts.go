@@ -2,7 +2,11 @@
 
 package replication
 
-import "lateral/internal/db/replication/view"
+import (
+	"time"
+
+	"lateral/internal/db/replication/view"
+)
 
 // A Contact says where a host serves Redis clients. It travels in the host's heartbeats, so that
 // any host can direct a Sentinel or Cluster client to it. Replication itself does not use it. It is
@@ -28,7 +32,7 @@ type HostContact struct {
 	Contact
 	ID       view.HostID
 	InSync   bool // the view lists the process as in sync
-	Responds bool // the process has a link to this host that is not silent
+	Responds bool // the process has a link to this host that is not silent, or is replacing that link
 	Light    bool
 	Witness  bool
 }
@@ -55,7 +59,7 @@ func (o *Replicator) Contacts() (all Contacts) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	leased, inForce := o.Views.expectsLease(), o.View()
-	all.HasPrimary = inForce != nil && !o.isRemoved() && (leased || o.MemberList.primaryActs())
+	all.HasPrimary = inForce != nil && !o.isRemoved() && (leased || o.hearsFromPrimary())
 	all.Self = HostContact{Contact: o.state.Contact, ID: o.self, InSync: leased && inForce.IsInSync(o.config.Node), Responds: true,
 		Light: o.IsLight(), Witness: o.host.Witness}
 	if inForce != nil {
@@ -69,9 +73,27 @@ func (o *Replicator) Contacts() (all Contacts) {
 			continue
 		}
 		all.Others = append(all.Others, HostContact{Contact: m.state.Contact, ID: m.host, InSync: inForce.IsInSync(m.process),
-			Responds: m.link != nil && m.link.Silence() < o.config.Silence, Light: m.state.Light, Witness: m.witness})
+			Responds: o.isRelinking(m) || (m.link != nil && m.link.Silence() < o.config.Silence), Light: m.state.Light, Witness: m.witness})
 	}
 	return all
+}
+
+// isRelinking reports whether a member has no link, but was heard from within down-after. If two hosts dial
+// each other at once, as they often do after a restart, one of them loses the first link before it gets the
+// second. Clients must not be told of that as a failure.
+func (o *Replicator) isRelinking(m *member) bool {
+	return m.link == nil && !m.peer.Ended() && time.Since(m.heardAt) < o.Views.DownAfter()
+}
+
+// hearsFromPrimary reports whether the active primary of the current epoch has a link to this host, or is
+// replacing that link.
+func (o *Replicator) hearsFromPrimary() bool {
+	for _, m := range o.MemberList.members {
+		if (m.link != nil || o.isRelinking(m)) && m.state.Acting && m.state.EpochNumber == o.View().Epoch().First {
+			return true
+		}
+	}
+	return false
 }
 
 // A PathReport holds what a host has found by trying the client ports of the other hosts. It travels in

@@ -308,6 +308,7 @@ func (o *Replicator) Linked(p Peer, l Link, hello *State) {
 		m = &member{id: p.ID(), peer: p, gone: true}
 		o.MemberList.members[m.id] = m
 	}
+	isReplacement := o.isRelinking(m)
 	// Reset everything that describes the previous link.
 	m.link, m.replicates = l, hello != nil
 	m.heartbeatSentAt, m.confirmed = time.Time{}, 0
@@ -317,7 +318,12 @@ func (o *Replicator) Linked(p Peer, l Link, hello *State) {
 	m.sent, m.received = view.Heartbeat{}, view.Heartbeat{}
 	o.MemberList.hasPeers.Store(true)
 	if hello != nil {
-		o.updateMemberState(m, *hello)
+		state := *hello
+		// The hello of a simultaneous dial may be older than the last heartbeat on the link that it replaces.
+		if isReplacement {
+			state.Contact = m.state.Contact
+		}
+		o.updateMemberState(m, state)
 		m.host, m.witness = hello.Host, hello.Witness
 	}
 	o.passRole(m)

@@ -4,6 +4,7 @@ package resp_test
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -151,6 +152,33 @@ func TestClientsFailOverAndReturn(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// A host that returns is not reported as down again. On slow links, it and its peers dial each other at once, and
+// each pair then replaces one link by the other.
+func TestReturningHostIsNotReportedAsDown(t *testing.T) {
+	lab.Slow(t)
+	for seed := range lab.Count(10, 60) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			random := rand.New(rand.NewPCG(uint64(seed), 1))
+			runWithDiscovery(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+				c.Client(1).Run("CONFIG SET down-after 4s") // no host is suspected because of the delays
+				for _, lost := range []int{2, 1} {
+					c.Kill(lost)
+					time.Sleep(6*time.Second + time.Duration(random.IntN(9000))*time.Millisecond)
+					for _, pair := range [][2]int{{1, 2}, {1, 3}, {2, 1}, {2, 3}, {3, 1}, {3, 2}} {
+						c.Delay(pair[0], pair[1], time.Duration(random.IntN(150))*time.Millisecond)
+					}
+					subscriber := c.ClientFrom(1, 3, cluster.SentinelPort)
+					subscriber.Expect("[subscribe +sdown #1]", "SUBSCRIBE", "+sdown")
+					c.Boot(lost)
+					time.Sleep(15 * time.Second)
+					expectNoSwitch(c, subscriber)
+					expectOffer(c, lost, lost, 1, 2)
+				}
+			})
+		})
 	}
 }
 
