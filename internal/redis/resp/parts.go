@@ -110,6 +110,13 @@ func (s *Server) findPubSub(id uint64) *pubsub.Client {
 type pushConn struct{ c *client }
 
 func (p pushConn) Kill()          { p.c.kill() }
+
+func (p pushConn) KillAfterOutput() {
+	go func() {
+		p.c.output.drain()
+		p.c.kill()
+	}()
+}
 func (p pushConn) ReleasePushes() { p.c.memory.charge(pushBuffer, 0) }
 
 // AdmitPushes applies the lower of two limits: the hard pubsub limit of client-output-buffer-limit, and the limit

@@ -120,6 +120,36 @@ func TestSubscriberThatMayHaveMissedAMessageIsDisconnected(t *testing.T) {
 	})
 }
 
+// A client that subscribes while a partition heals gets its confirmation, even if it is then disconnected. Without
+// the confirmation, the Sentinel client of node-redis never moves that subscriber to another host again.
+//
+//ci:race
+func TestSubscriptionIsConfirmedBeforeADisconnection(t *testing.T) {
+	cluster.Run(t, clustertest.PairWithWitness(), func(c *cluster.Cluster) {
+		clustertest.ExpectPrimary(c, 1)
+		c.Partition(1, 2)
+		time.Sleep(10 * time.Second)
+		c.Delay(1, 2, 100*time.Millisecond)
+		c.Delay(2, 1, 100*time.Millisecond)
+		c.Heal()
+		var subscribers []*respconn.Conn
+		for range 200 {
+			subscriber := c.Client(1)
+			subscriber.Send("SUBSCRIBE", "c")
+			subscribers = append(subscribers, subscriber)
+			time.Sleep(40 * time.Millisecond)
+		}
+		for i, subscriber := range subscribers {
+			if got, err := subscriber.TryReceive(); got != "[subscribe c #1]" {
+				t.Fatalf("SUBSCRIBE of client %d = %q, %v; want its confirmation", i, got, err)
+			}
+		}
+		expectDisconnected(subscribers[0])
+		c.Client(2).Run("PUBLISH c later")
+		clustertest.ExpectMessage(subscribers[len(subscribers)-1], "later")
+	})
+}
+
 // A client that subscribes during a network fault gets every message or is disconnected. A publisher's host that
 // has not heard of the subscription sends nothing, so no sequence gap reveals the loss.
 //

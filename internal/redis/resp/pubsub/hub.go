@@ -158,6 +158,8 @@ type Conn interface {
 	SendPushes() (open bool)
 	// Kill closes the connection, which is the only way to tell a client that it has missed messages.
 	Kill()
+	// KillAfterOutput closes the connection once the replies that are in its output have been sent. It does not block.
+	KillAfterOutput()
 }
 
 // A Client holds the subscriptions and the tracking options of one connection. Unless a method says

@@ -40,6 +40,9 @@ type Queue struct {
 	// inTurn is set while the client's requests are being answered. The queue is then sent with the
 	// replies, so the writer goroutine need not be woken.
 	inTurn bool
+	// confirms is set if the replies of the current turn confirm a subscription, and killsAfterTurn if the
+	// connection must be closed once they are sent.
+	confirms, killsAfterTurn bool
 }
 
 // SetProtocol selects RESP2 or RESP3 for the pushes that are added later.
@@ -99,10 +102,37 @@ func (p *Queue) wakeLocked() {
 // state. The caller must hold the client's lock.
 func (p *Queue) SetInTurn(inTurn bool) (was bool) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	was, p.inTurn = p.inTurn, inTurn
+	was, p.inTurn, p.confirms = p.inTurn, inTurn, false
+	kills := p.killsAfterTurn
 	p.wakeLocked()
+	p.mu.Unlock()
+	if kills {
+		p.conn.KillAfterOutput()
+	}
 	return was
+}
+
+// noteConfirmation records that the replies of the current turn confirm a subscription.
+func (p *Queue) noteConfirmation() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.confirms = p.inTurn
+}
+
+// disconnect closes the connection of a client that may have missed messages. If the client is waiting for the
+// confirmation of a subscription, it gets that reply first, but no further message. Client libraries recover
+// from a closed subscription, but not all of them from a failed SUBSCRIBE.
+func (p *Queue) disconnect() {
+	p.mu.Lock()
+	postpones := p.confirms
+	if postpones {
+		p.ended, p.killsAfterTurn = true, true
+		p.takeLocked()
+	}
+	p.mu.Unlock()
+	if !postpones {
+		p.conn.Kill()
+	}
 }
 
 // AppendTo appends the queued pushes to replies, if they are short. A caching client then gets the

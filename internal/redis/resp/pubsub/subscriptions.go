@@ -74,6 +74,7 @@ func (c *Client) Subscribe(kind bus.Kind, names [][]byte) error {
 	if own.names[kind] == nil {
 		own.names[kind] = map[string]bool{}
 	}
+	c.Pushes.noteConfirmation()
 	for _, arg := range names {
 		name := string(arg)
 		if !own.names[kind][name] {
@@ -217,17 +218,17 @@ func (h *Hub) HasSubscribers() bool {
 	return channels+patterns+shardChannels > 0
 }
 
-// Subscribers returns the connections with a subscription for which matches returns true. matches must
-// not call the Hub.
-func (h *Hub) Subscribers(matches func(Conn, bus.Topic) bool) map[Conn]bool {
+// Subscribers returns the clients with a subscription for which matches returns true, by their connection.
+// matches must not call the Hub.
+func (h *Hub) Subscribers(matches func(Conn, bus.Topic) bool) map[Conn]*Client {
 	h.subscribers.mu.RLock()
 	defer h.subscribers.mu.RUnlock()
-	found := map[Conn]bool{}
+	found := map[Conn]*Client{}
 	for kind, byName := range h.subscribers.names {
 		for name, clients := range byName {
 			for c := range clients {
 				if matches(c.conn, bus.Topic{Kind: bus.Kind(kind), Name: name}) {
-					found[c.conn] = true
+					found[c.conn] = c
 				}
 			}
 		}
@@ -273,8 +274,8 @@ func isNotification(name string) bool { return strings.HasPrefix(name, notificat
 // returns true. source is where the lost messages came from, for the log.
 func (h *Hub) disconnectIf(source string, missed func(name string) bool) {
 	affected := h.Subscribers(func(_ Conn, t bus.Topic) bool { return missed(t.Name) })
-	for conn := range affected {
-		conn.Kill()
+	for _, c := range affected {
+		c.Pushes.disconnect()
 	}
 	if len(affected) > 0 {
 		h.host.Logger.Warn("RESP subscribers closed: they may have missed messages", "from", source, "clients", len(affected))
