@@ -46,19 +46,34 @@ func PhaseOf(h *cache.HostStatus) string {
 	return PhaseReady
 }
 
+// PhaseIn returns the phase of a host in the member list o. For the host that made the list, it also
+// considers what keeps that host from serving, such as the lack of a quorum.
+func PhaseIn(o *cache.OrderStatus, h *cache.HostStatus) string {
+	if h.Self {
+		return cmp.Or(phaseOfObstacle(o), PhaseOf(h))
+	}
+	return PhaseOf(h)
+}
+
 // ownPhase returns the phase that a node reports for itself, or "" if it has nothing to add to the
 // member list.
 func ownPhase(n *cache.Status) string {
-	switch {
-	case n.Stopping:
+	if n.Stopping {
 		return PhaseStopping
-	case n.Order == nil, n.Order.Obstacle == "":
+	}
+	return phaseOfObstacle(n.Order)
+}
+
+// phaseOfObstacle returns the phase of a host that cannot serve, or "" if it can.
+func phaseOfObstacle(o *cache.OrderStatus) string {
+	switch {
+	case o == nil, o.Obstacle == "":
 		return ""
-	case n.Order.Obstacle == cache.ObstacleRemoved, n.Order.Obstacle == cache.ObstacleLeft:
+	case o.Obstacle == cache.ObstacleRemoved, o.Obstacle == cache.ObstacleLeft:
 		return PhaseRemoved
-	case n.Order.Obstacle == cache.ObstacleRefused:
+	case o.Obstacle == cache.ObstacleRefused:
 		return PhaseRefused
-	case n.Order.Obstacle == cache.ObstacleDiverged:
+	case o.Obstacle == cache.ObstacleDiverged:
 		return PhaseDiverged
 	}
 	return PhaseLoading

@@ -39,17 +39,17 @@ func printReplications(s *console.Screen, all []Replication) {
 				s.Printf("ordered %ss of %s: ", s.Nouns.Region(), o.Service)
 			}
 			s.Printf("%s\n", console.Printable(o.PrimaryText()))
-			printHosts(s, o.Hosts)
+			printHosts(s, &o.OrderStatus)
 		}
 	}
 }
 
-func printHosts(s *console.Screen, hosts []cache.HostStatus) {
-	if len(hosts) < 2 {
+func printHosts(s *console.Screen, o *cache.OrderStatus) {
+	if len(o.Hosts) < 2 {
 		return
 	}
 	t := &console.Table{Head: []string{"host", "role", "state", "votes", "address", "id"}}
-	for _, h := range hosts {
+	for _, h := range o.Hosts {
 		role, votes := (&health.Host{Role: h.Role()}).RoleText(), "no"
 		if h.Ephemeral {
 			role += ", ephemeral"
@@ -57,7 +57,7 @@ func printHosts(s *console.Screen, hosts []cache.HostStatus) {
 		if h.Votes {
 			votes = "yes"
 		}
-		t.Add(s.Nouns.Name(h.Name), role, health.PhaseOf(&h), votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
+		t.Add(s.Nouns.Name(h.Name), role, health.PhaseIn(o, &h), votes, console.OrDash(strings.Join(h.Addrs, " ")), h.ID)
 	}
 	s.Table("  ", t)
 }

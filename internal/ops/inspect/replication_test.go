@@ -19,3 +19,13 @@ func TestOrdersArePrintedOnce(t *testing.T) {
 		t.Errorf("got\n%swant\n%s", &out, want)
 	}
 }
+
+func TestPrimaryWithoutAQuorumIsNotShownAsReady(t *testing.T) {
+	order := &cache.OrderStatus{Primary: "a", Obstacle: cache.ObstacleNoMajority, Hosts: []cache.HostStatus{
+		{Name: "a", Self: true, Primary: true, State: cache.HostCurrent}, {Name: "b", State: cache.HostMissing}}}
+	var out strings.Builder
+	printReplications(&console.Screen{Writer: &out}, replications([]cache.Status{{Order: order}}))
+	if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, "a primary loading") {
+		t.Errorf("hosts = %q, want the primary as loading", got)
+	}
+}
