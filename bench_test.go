@@ -9,7 +9,7 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 )
@@ -48,7 +48,7 @@ func hitCalls(tb testing.TB, r *lateral.Region[string], n *lateral.Node) []call 
 	if err != nil {
 		tb.Fatal(err)
 	}
-	store, err := regionstore.Open(node.OfNode(n), "R")
+	store, err := databases.OpenStore(node.OfNode(n), "R")
 	if err != nil {
 		tb.Fatal(err)
 	}

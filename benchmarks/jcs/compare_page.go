@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"lateral/benchmarks/internal/harness"
-	"lateral/internal/app/cli/bench/plot"
+	"lateral/internal/app/cli/bench"
 )
 
 // titles name the plots, and the rows of the page.
@@ -127,7 +127,7 @@ func (r *report) markdownTable(es []*engine) string {
 			}
 			line := []string{fmt.Sprintf("[%s](../benchmarks/%s.svg)", titles[w.plot], w.plot), w.unit}
 			for _, e := range es {
-				text := plot.Number(harness.Median(r.Figures[w.id][e.short]))
+				text := bench.PlotNumber(harness.Median(r.Figures[w.id][e.short]))
 				if q := r.ratio(w, e); w.ratio && finite(q) && q < 1 {
 					text = "**" + text + "**" // where Lateral is behind
 				}
@@ -148,10 +148,10 @@ func (r *report) plots() map[string]string {
 			if w.plot == "" || len(r.Figures[w.id]) == 0 {
 				continue
 			}
-			c := plot.Bars{Title: titles[w.plot], Unit: w.unit, Log: w.ratio || w.id == "heal"}
+			c := bench.PlotBars{Title: titles[w.plot], Unit: w.unit, Log: w.ratio || w.id == "heal"}
 			for _, e := range append(whole, part...) {
 				v := harness.Median(r.Figures[w.id][e.short])
-				bar := plot.Bar{Label: e.name, Value: v, Ours: e.lateral()}
+				bar := bench.PlotBar{Label: e.name, Value: v, Ours: e.lateral()}
 				if v != v {
 					bar.Note = "not offered, or not measured"
 				}

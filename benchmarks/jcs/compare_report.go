@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"lateral/benchmarks/internal/harness"
-	"lateral/internal/app/cli/bench/plot"
+	"lateral/internal/app/cli/bench"
 )
 
 // A cell is one figure of one round. JSON has no infinity: it says "never"; what
@@ -113,9 +113,9 @@ func sections(s settings) []section {
 // over 1 is in Lateral's favour.
 func (r *report) said(w row, e *engine) string {
 	v := harness.Median(r.Figures[w.id][e.short])
-	text := plot.Number(v)
+	text := bench.PlotNumber(v)
 	if q := r.ratio(w, e); w.ratio && finite(q) && q > 0 {
-		text += fmt.Sprintf(" (×%s)", plot.Number(q))
+		text += fmt.Sprintf(" (×%s)", bench.PlotNumber(q))
 	}
 	return text
 }
@@ -184,7 +184,7 @@ func (r *report) text() string {
 				if cs := r.Figures[w.id][e.short]; len(cs) > 1 {
 					fmt.Fprintf(&b, "  %-14s %-18s", w.id, e.short)
 					for _, c := range cs {
-						fmt.Fprintf(&b, " %s", plot.Number(float64(c)))
+						fmt.Fprintf(&b, " %s", bench.PlotNumber(float64(c)))
 					}
 					b.WriteString("\n")
 				}

@@ -22,7 +22,7 @@ import (
 
 	"lateral"
 	"lateral/benchmarks/internal/harness"
-	"lateral/internal/app/cli/bench/plot"
+	"lateral/internal/app/cli/bench"
 	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/secret"
@@ -120,7 +120,7 @@ func (j *e2eJob) throughput() error {
 		return err
 	}
 	harness.PrintRow(fmt.Sprintf("%d puts of %d bytes over %d keys: written / applied at the peer, none lost", j.puts, j.size, j.keys),
-		fmt.Sprintf("%s / %s a second", plot.Number(f["written"]), plot.Number(f["arrived"])))
+		fmt.Sprintf("%s / %s a second", bench.PlotNumber(f["written"]), bench.PlotNumber(f["arrived"])))
 	harness.PrintRow("fallen cursors / syncs meanwhile", fmt.Sprint(f["fallen"], " / ", f["syncs"]))
 	return nil
 }
@@ -290,7 +290,7 @@ func (j *e2eJob) stopped() error {
 			return err
 		}
 		harness.PrintRow("puts with two peers reading / one of them stopped", fmt.Sprintf("%s / %s a second; %s, live heap %d MiB",
-			plot.Number(float64(puts)/both.Seconds()), plot.Number(float64(puts)/one.Seconds()), logUse(s.node), harness.LiveHeap()>>20))
+			bench.PlotNumber(float64(puts)/both.Seconds()), bench.PlotNumber(float64(puts)/one.Seconds()), logUse(s.node), harness.LiveHeap()>>20))
 		_, err = s.peers[1].Ask(ordinary, "await after")
 		return err
 	})
@@ -329,7 +329,7 @@ func (j *e2eJob) secret() error {
 		{"formed5", "start of 5 processes until the mesh is complete, ms"},
 	} {
 		plain, encrypted := samples[0].Median(row[0]), samples[1].Median(row[0])
-		harness.PrintRow(row[1], plot.Number(plain), plot.Number(encrypted), harness.Fixed(encrypted/plain, 2))
+		harness.PrintRow(row[1], bench.PlotNumber(plain), bench.PlotNumber(encrypted), harness.Fixed(encrypted/plain, 2))
 	}
 	return nil
 }

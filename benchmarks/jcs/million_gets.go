@@ -17,7 +17,7 @@ import (
 
 	"lateral"
 	"lateral/benchmarks/internal/harness"
-	"lateral/internal/app/cli/bench/plot"
+	"lateral/internal/app/cli/bench"
 )
 
 // gets times those of two goroutines: alone, beside a writer whose values are the garbage, and with the collector
@@ -69,9 +69,9 @@ func (j *millionJob) getsBeside(n node, title string, step func() error) error {
 	h.add(&times[1])
 	pause := (after.PauseTotal - before.PauseTotal) / time.Duration(max(collections, 1))
 	result := fmt.Sprintf("%s a second; p50 %v, p99 %v, p99.9 %v, slowest %s; %d collections, which stop all for %s each",
-		plot.Number(float64(h.n)/j.watch.Seconds()), h.quantile(0.50), h.quantile(0.99), h.quantile(0.999), harness.Time(h.most), collections, harness.Time(pause))
+		bench.PlotNumber(float64(h.n)/j.watch.Seconds()), h.quantile(0.50), h.quantile(0.99), h.quantile(0.999), harness.Time(h.most), collections, harness.Time(pause))
 	if step != nil {
-		result += fmt.Sprintf("; beside them %s steps a second", plot.Number(float64(steps)/j.watch.Seconds()))
+		result += fmt.Sprintf("; beside them %s steps a second", bench.PlotNumber(float64(steps)/j.watch.Seconds()))
 	}
 	harness.PrintRow("gets of two readers, "+title, result)
 	return nil

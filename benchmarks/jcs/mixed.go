@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"lateral/benchmarks/internal/harness"
-	"lateral/internal/app/cli/bench/plot"
+	"lateral/internal/app/cli/bench"
 )
 
 // A mixedJob measures Java → Java, Java → Lateral and Lateral → Java in each generation of JCS: the rate at which a
@@ -92,11 +92,11 @@ func (p pairing) cells(s harness.Samples) []string {
 
 // withRange formats the median, and how far the rounds were from each other.
 func withRange(rounds []float64) string {
-	text, lowest, highest := plot.Number(harness.Median(rounds)), slices.Min(rounds), slices.Max(rounds)
+	text, lowest, highest := bench.PlotNumber(harness.Median(rounds)), slices.Min(rounds), slices.Max(rounds)
 	if lowest == highest {
 		return text
 	}
-	return fmt.Sprintf("%s [%s … %s]", text, plot.Number(lowest), plot.Number(highest))
+	return fmt.Sprintf("%s [%s … %s]", text, bench.PlotNumber(lowest), bench.PlotNumber(highest))
 }
 
 func (j *mixedJob) round(pg pairing) (harness.Figures, error) {

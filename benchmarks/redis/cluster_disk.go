@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 )
 
 // This file observes how the hosts' files affect a phase of the large data set.
@@ -53,7 +53,7 @@ func (s *system) holdsRemovedFiles() bool {
 		descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", h.process.PID))
 		for _, path := range descriptors {
 			var stat syscall.Stat_t
-			if syscall.Stat(path, &stat) == nil && stat.Nlink == 0 && stat.Size > reclaim.Large {
+			if syscall.Stat(path, &stat) == nil && stat.Nlink == 0 && stat.Size > vfs.LargeFileSize {
 				return true
 			}
 		}

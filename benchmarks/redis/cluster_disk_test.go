@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"lateral/benchmarks/internal/harness"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 )
 
 func TestOnlyNewAlarmsFailAPhase(t *testing.T) {
@@ -58,7 +58,7 @@ func TestRemovedFilesAreNoticed(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	f.Truncate(2 * reclaim.Large)
+	f.Truncate(2 * vfs.LargeFileSize)
 	if s.holdsRemovedFiles() {
 		t.Error("a file with a name counts as removed")
 	}

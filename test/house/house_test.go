@@ -54,7 +54,7 @@ func readImportRules(t *testing.T) map[string]*importRule {
 }
 
 // universal lists the packages that every package may import.
-var universal = []string{"internal/base/agreement", "internal/base/borrow", "internal/base/coherence", "internal/base/invariant", "internal/base/role", "internal/base/textfmt"}
+var universal = []string{"internal/base/borrow", "internal/base/coherence", "internal/base/invariant", "internal/base/textfmt"}
 
 // never lists imports that shipped code of any package must not have.
 var never = map[string]string{

@@ -34,7 +34,7 @@ import (
 	"lateral/internal/app/cli/preflight"
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 )
 
 // A command is a leaf of the command tree. The parser has stored the flags and arguments in its
@@ -179,7 +179,7 @@ func Main(now func() time.Time) int {
 	// Exiting would free the command's removed files at once, and stall a service on the same disk.
 	// The service itself does not wait, because that would prolong a restart.
 	if line.Selected().Name != "run" {
-		reclaim.Wait(ctx)
+		vfs.AwaitFrees(ctx)
 	}
 	stop()
 	return s.Finish(err)

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"lateral/internal/app/console"
-	"lateral/internal/base/password"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/ops/health"
 	"lateral/internal/ops/inspect"
@@ -116,7 +116,7 @@ func readWitnessURL(ctx context.Context, s *console.Streams) (string, error) {
 			"The URL is then mysql://lateral_witness:PASSWORD@HOST/lateral_witness, or the same with postgres://.\n", ownMySQLUser, ownPostgresUser)
 	}
 	url, err := s.ReadSecret(ctx, "URL of the SQL server (not shown)")
-	if errors.Is(err, password.ErrEmpty) {
+	if errors.Is(err, secret.ErrEmptyPassword) {
 		return "", &console.Problem{Saw: "standard input has no URL in its first line", Why: "nothing was changed",
 			Do: "pass a URL such as mysql://USER:PASSWORD@HOST/DATABASE; docker exec and kubectl exec need -i for that"}
 	}

@@ -66,7 +66,7 @@ func (o outputFile) write(ctx context.Context, s *console.Streams, content func(
 }
 
 // replaceWith renames a complete backup with the given counts to o.path. It must not use
-// package reclaim, which would truncate the old file although a container may have it mounted.
+// vfs.RemoveGradually, which would truncate the old file although a container may have it mounted.
 func (o outputFile) replaceWith(ctx context.Context, s *console.Streams, temporary string, counts backupCounts) error {
 	info, err := os.Stat(temporary)
 	if err != nil {

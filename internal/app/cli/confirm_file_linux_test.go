@@ -11,13 +11,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 )
 
 // Overwriting a backup must not truncate the old file, which a container may have bind-mounted. An O_PATH descriptor
 // simulates the mount: it keeps the file alive without being a hard link or a reader.
 func TestReplacedOutputFileIsNotTruncated(t *testing.T) {
-	const size = reclaim.Large + 1
+	const size = vfs.LargeFileSize + 1
 	path := filepath.Join(t.TempDir(), "dump.rdb")
 	if err := errors.Join(os.WriteFile(path, []byte("data"), 0o600), os.Truncate(path, size)); err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func TestReplacedOutputFileIsNotTruncated(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	reclaim.Wait(t.Context())
+	vfs.AwaitFrees(t.Context())
 	if info, _ := mounted.Stat(); info.Size() != size {
 		t.Errorf("the replaced file has %d bytes, want %d", info.Size(), size)
 	}

@@ -19,9 +19,9 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
 	"lateral/internal/base/ccf"
-	"lateral/internal/base/password"
+	"lateral/internal/cluster/secret"
 	"lateral/internal/ops/inspect"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/source"
@@ -198,7 +198,7 @@ func (c *importCmd) run(ctx context.Context, s *console.Streams, view *importVie
 		file, err = c.openSourceFile(s.In)
 	}
 	if file != nil {
-		defer reclaim.Close(file)
+		defer vfs.CloseGradually(file)
 		err = checkIsRDB(file, c.Source)
 	}
 	// Except for a merge, connect to the local service only after the source has been accepted.
@@ -358,7 +358,7 @@ func (c *importCmd) sourcePassword(inURL string) (text string, err error) {
 	f, err := os.Open(c.PasswordFile)
 	if err == nil {
 		defer f.Close()
-		text, err = password.Read(f)
+		text, err = secret.ReadPasswordText(f)
 	}
 	if err != nil {
 		return "", fmt.Errorf("--password-file: %w", err)

@@ -21,7 +21,7 @@ import (
 	"lateral/internal/app/console"
 	"lateral/internal/app/service"
 	"lateral/internal/ops/inspect"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/archive/archiveclient"
 	"lateral/internal/transfer/importer"
@@ -242,7 +242,7 @@ func (c *restoreCmd) restorePoint(ctx context.Context, s *console.Streams, view 
 		view.End()
 		return openProblem(ctx, err)
 	}
-	defer reclaim.Close(file)
+	defer vfs.CloseGradually(file)
 	if c.changesData() {
 		// Return memory to the OS. The service needs it to load the same keys, and may share a
 		// container's memory limit with this command.
@@ -313,7 +313,7 @@ func (c *restoreCmd) restoreFile(ctx context.Context, s *console.Streams, view *
 	if err != nil {
 		return importProblem(err, importer.Result{})
 	}
-	defer reclaim.Close(file)
+	defer vfs.CloseGradually(file)
 	if err := checkIsRDB(file, c.Name); err != nil {
 		return err
 	}

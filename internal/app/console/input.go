@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/term"
 
-	"lateral/internal/base/password"
 	"lateral/internal/base/textfmt"
+	"lateral/internal/cluster/secret"
 )
 
 // Interactive reports whether standard input is a terminal.
@@ -27,7 +27,7 @@ func (s *Streams) ReadSecret(ctx context.Context, prompt string) (word string, e
 	if s.Interactive() {
 		word, err = s.readWithoutEcho(ctx, prompt)
 	} else {
-		word, err = password.Read(s.In)
+		word, err = secret.ReadPasswordText(s.In)
 	}
 	if err != nil {
 		return "", &Problem{Saw: "standard input: " + err.Error(), Err: err}
@@ -75,5 +75,5 @@ func (s *Streams) ask(ctx context.Context, prompt string, read func() ([]byte, e
 			return "", err
 		}
 	}
-	return password.Parse(line)
+	return secret.ParsePasswordText(line)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/cluster/clock"
+	"lateral/internal/cluster/nodeenv"
 )
 
 // If a node's clock was ahead, its writes have stamps in the future. They would win over all other
@@ -37,7 +37,7 @@ func (n *Node) maxStampLead() (d time.Duration) {
 // Stamps in the replication log are never rewritten. So the active primary does not rewind, and
 // neither does a host whose databases hold stamps that are far in the future.
 func (n *Node) mayRewind(now, aheadMillis int64) bool {
-	if o := n.Replicator(); o != nil && o.HasView() && (o.IsActivePrimary() || n.dbs.Newest.Load()-now > clock.MaxDifference.Milliseconds()) {
+	if o := n.Replicator(); o != nil && o.HasView() && (o.IsActivePrimary() || n.dbs.Newest.Load()-now > nodeenv.MaxClockDifference.Milliseconds()) {
 		return false
 	}
 	if n.local.Time.IsDetached() {

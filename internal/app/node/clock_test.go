@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 )
 
@@ -44,7 +44,7 @@ func TestClockSetBack(t *testing.T) {
 			c.expect("1", "Rep", "after", "v")
 			time.Sleep(2 * time.Second)
 			c.expect("1", "Rep", "after", "")
-			st, err := regionstore.Open(node.OfNode(n), "Rep")
+			st, err := databases.OpenStore(node.OfNode(n), "Rep")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -78,7 +78,7 @@ func TestPeerConfirmsClockCorrection(t *testing.T) {
 		n := c.own(1)
 		time.Sleep(time.Second)
 		ahead.Store(0)
-		st, err := regionstore.Open(node.OfNode(n), "Rep")
+		st, err := databases.OpenStore(node.OfNode(n), "Rep")
 		if err != nil {
 			t.Fatal(err)
 		}

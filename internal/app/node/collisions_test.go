@@ -17,7 +17,7 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/ops/health"
@@ -94,7 +94,7 @@ type unaware struct{ keyspace.Store }
 func (unaware) Mode() string { return ccf.ModeReplicate }
 
 func clientOf(t *testing.T, n *lateral.Node, inPlace bool) *resptest.Client {
-	store, err := regionstore.Open(node.OfNode(n), "App")
+	store, err := databases.OpenStore(node.OfNode(n), "App")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func clientOf(t *testing.T, n *lateral.Node, inPlace bool) *resptest.Client {
 	}
 	backend := keyspace.Backend{Store: unaware{store}}
 	if inPlace {
-		backend.Memory = regionstore.DirectMemory(store)
+		backend.Memory = databases.DirectMemory(store)
 	}
 	return resptest.NewClient(resptest.Keyspace(t, "0=App", func(string) keyspace.Backend { return backend }))
 }

@@ -8,20 +8,19 @@ import (
 	"lateral/internal/db/settingstore"
 	"lateral/internal/storage/persist"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/flushed"
 	"lateral/internal/transfer/archive/retention"
 )
 
-// This file connects the node to package flushed, which keeps the data of flushed databases for
+// This file connects the node to archive.FlushKeeper, which keeps the data of flushed databases for
 // recovery, and to package archive.
 
-// openFlushes opens the flushed.Keeper, which keeps the data that FLUSHDB or FLUSHALL removes, so
+// openFlushes opens the archive.FlushKeeper, which keeps the data that FLUSHDB or FLUSHALL removes, so
 // that it can be restored. It returns nil if the node has no Redis databases.
 func (n *Node) openFlushes() persist.Keeper {
 	if len(n.local.CCF.Databases) == 0 {
 		return nil
 	}
-	n.flushes = flushed.Open(flushed.Config{FS: n.local.FS, DataDir: n.local.DataDir(), Now: n.local.Wall, Log: n.local.Log,
+	n.flushes = archive.OpenFlushKeeper(archive.FlushKeeperConfig{FS: n.local.FS, DataDir: n.local.DataDir(), Now: n.local.Wall, Log: n.local.Log,
 		Setting: n.keepFlushed, Bytes: n.persistBytes, Compact: n.CompactFiles})
 	return n.flushes
 }
@@ -48,9 +47,9 @@ func (n *Node) keepFlushed() retention.Flushed {
 }
 
 // describeFlush describes a flush that is about to remove all keys of the region. The result kept
-// reports whether this region's flushed data is saved for recovery (see flushed.Keeper).
-func (m *Region) describeFlush(keys int, bytes int64) (f flushed.Flush, kept bool) {
-	f = flushed.Flush{Region: m.Name(), Database: m.n.dbs.DatabaseOf(m.Name()), Replicated: m.Mode().Replicated(),
+// reports whether this region's flushed data is saved for recovery (see archive.FlushKeeper).
+func (m *Region) describeFlush(keys int, bytes int64) (f archive.KeptFlush, kept bool) {
+	f = archive.KeptFlush{Region: m.Name(), Database: m.n.dbs.DatabaseOf(m.Name()), Replicated: m.Mode().Replicated(),
 		Keys: keys, Bytes: bytes, Tiered: m.HasTiers()}
 	return f, m.n.flushes != nil && m.Persists() && f.Database != localdb.NoDatabase
 }
@@ -90,7 +89,7 @@ func (m *Region) beginFlush(keys int, bytes int64) (end func(cache.Stamp)) {
 	}
 }
 
-// keepReplaced has the flushed.Keeper save the keys from before a record that is already in the data
+// keepReplaced has the archive.FlushKeeper save the keys from before a record that is already in the data
 // files: a flush that is replayed at startup, or the switch of an import that has not saved them itself.
 func (m *Region) keepReplaced(keys int, bytes int64, stamp cache.Stamp) {
 	if f, kept := m.describeFlush(keys, bytes); kept && !f.Tiered {

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/ops/history"
@@ -47,7 +46,7 @@ func (r *historyRecorder) wait() {
 }
 
 // answer handles a peer's request for history. An empty answer means that this node records none.
-func (r *historyRecorder) answer(ctx context.Context, asker role.Role, request []byte) ([]byte, error) {
+func (r *historyRecorder) answer(ctx context.Context, asker cache.PeerRole, request []byte) ([]byte, error) {
 	if m := r.monitor.Load(); m != nil {
 		return m.AnswerPeer(ctx, asker, request)
 	}

@@ -11,7 +11,7 @@ import (
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
-	"lateral/internal/cluster/mesh/question"
+	"lateral/internal/cluster/mesh/survey"
 	"lateral/internal/db/replication/commands"
 	"lateral/internal/engine"
 	"lateral/internal/storage/store"
@@ -87,7 +87,7 @@ func (n *Node) openHolds() {
 		}
 		return all
 	}
-	n.questions = question.New(question.Config{Node: n.local.Clock.Node, Meshes: meshes, Answer: n.answer})
+	n.questions = survey.NewExchange(survey.ExchangeConfig{Node: n.local.Clock.Node, Meshes: meshes, Answer: n.answer})
 	n.holds = bulkload.NewHolds(bulkload.Config{Process: n.local.Clock.Node, IsInView: n.isInView, Ask: n.questions.Ask, Hold: n.holdRegions, Report: n.reportCapacity})
 }
 

@@ -12,7 +12,6 @@ import (
 	"lateral/internal/engine"
 	"lateral/internal/regions/jcs/link"
 	"lateral/internal/regions/jcs/resolve"
-	"lateral/internal/regions/jcs/resolve/openxchange"
 )
 
 func (n *Node) javaSamples() (all []link.Sample) {
@@ -45,7 +44,7 @@ func (n *Node) Resolve(ctx context.Context, c cache.Command) (cache.Resolution, 
 	if cache.NeedsEscape(c.Key) && c.Op != cache.RemovePrefix && c.Op != cache.RemoveAll && c.Op != cache.RemoveGroup {
 		return cache.Resolution{Keys: []string{c.Key}}, nil // Java has no such key
 	}
-	known := resolve.Region{Name: c.Region, OpenXchange: n.HasRegion(openxchange.MarkerRegion), Samples: n.javaSamples, Do: n.Do,
+	known := resolve.Region{Name: c.Region, OpenXchange: n.HasRegion(resolve.MarkerRegion), Samples: n.javaSamples, Do: n.Do,
 		Holds: r.HasKey, Database: r.Cache == nil}
 	for _, links := range r.javaLinks() {
 		known.Java = append(known.Java, links)

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/mesh/bus"
-	"lateral/internal/cluster/mesh/question"
+	"lateral/internal/cluster/mesh/survey"
 	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/db/evictionflags"
 	"lateral/internal/db/localdb"
@@ -33,7 +33,6 @@ import (
 	"lateral/internal/regions/cached"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/flushed"
 	"lateral/internal/transfer/bulkload"
 	"lateral/internal/transfer/bulkload/ingest"
 )
@@ -72,7 +71,7 @@ type Node struct {
 	regions      regions
 	overhead     overhead
 	bus          *bus.Bus
-	questions    *question.Exchange
+	questions    *survey.Exchange
 	importer     ingest.Writer
 	holds        *bulkload.Holds
 	raftImport   *raftimport.Importer
@@ -94,7 +93,7 @@ type Node struct {
 	persistence     persistence
 	syncPolicy      atomic.Pointer[setting.SyncPolicy] // set by openReplicator, before any database changes
 	insistsOnSaving atomic.Bool                        // see InsistOnSaving
-	flushes         *flushed.Keeper                    // saves flushed data for recovery; nil without Redis databases on disk
+	flushes         *archive.FlushKeeper               // saves flushed data for recovery; nil without Redis databases on disk
 	archive         atomic.Pointer[archive.Archive]
 	profile         atomic.Pointer[cache.Profile]             // caches ownProfile
 	access          atomic.Pointer[func() cache.ClientAccess] // returns the access rules of the client listeners; set by ReportAccess

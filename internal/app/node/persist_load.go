@@ -25,7 +25,7 @@ import (
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
-	"lateral/internal/transfer/archive/flushed"
+	"lateral/internal/transfer/archive"
 )
 
 // maxFilesAhead is how far the clock may be behind the data files at startup. A difference larger
@@ -161,7 +161,7 @@ func (n *Node) loadFiles() error {
 
 // loggedPrefix is prepended to the stored name of a region that this host holds only because the
 // primary's log refers to it.
-const loggedPrefix = flushed.LoggedPrefix
+const loggedPrefix = archive.LoggedFlushPrefix
 
 // storedName returns the name under which a region is recorded in the data files.
 func (n *Node) storedName(region string, ordered bool) string {

@@ -5,7 +5,6 @@ package node
 import (
 	"slices"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/cluster/endpoints"
@@ -27,7 +26,7 @@ func (n *Node) buildProfile() *cache.Profile {
 	c := n.local.CCF
 	p := &cache.Profile{Host: n.local.Host, Service: n.local.Service, Node: n.local.Clock.Node.String(),
 		Witness:  slices.ContainsFunc(c.Regions, func(r ccf.Region) bool { return r.Witness }),
-		Settings: []cache.ComparedSetting{{Name: "host", Rule: string(agreement.Differ), Setting: cache.Setting{Value: n.local.Host}}}}
+		Settings: []cache.ComparedSetting{{Name: "host", Rule: string(cache.MustDiffer), Setting: cache.Setting{Value: n.local.Host}}}}
 	light, isShared := false, map[string]bool{}
 	for _, a := range c.Auxiliaries {
 		if a.Lateral == nil {

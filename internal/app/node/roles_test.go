@@ -14,21 +14,21 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/testutil/cluster"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest"
 )
 
-// framesByRole lists each frame type under the least privileged peer role that may exchange it. Frames under role.Any
+// framesByRole lists each frame type under the least privileged peer role that may exchange it. Frames under cache.AnyPeer
 // must not expose database keys, unless their handler checks the role for each message, as that of "order" does.
-var framesByRole = map[role.Role]string{
-	role.Any: `hello resume names changes ack beat row gap goaway shares reckon front replay exact fragment priority priority-ack
+var framesByRole = map[cache.PeerRole]string{
+	cache.AnyPeer: `hello resume names changes ack beat row gap goaway shares reckon front replay exact fragment priority priority-ack
 		loaded health lifeline order stable relay stored bus-ack ask lease hold held release take vote get reply touches
 		root same cells on keys want next which round end ended fill share later elements coverage`,
-	role.Witness: "message settings confirm in-force look saw secret sql-test sql-tested",
-	role.Full:    "log part bus uses",
+	cache.WitnessPeer: "message settings confirm in-force look saw secret sql-test sql-tested",
+	cache.FullPeer:    "log part bus uses",
 }
 
 func TestAccessToEveryFrame(t *testing.T) {
@@ -53,7 +53,7 @@ func TestAccessToEveryFrame(t *testing.T) {
 
 // exchangeFrames connects two test nodes, of which the first assigns role r to the second. It sends frames from table
 // in both directions, and checks that exactly those allowed for r arrive.
-func exchangeFrames(t *testing.T, table []mesh.Frame, r role.Role) {
+func exchangeFrames(t *testing.T, table []mesh.Frame, r cache.PeerRole) {
 	n := memnet.New()
 	stations := []*meshtest.Station{meshtest.New(t, n, 1, 1), meshtest.New(t, n, 2, 2)}
 	table = slices.DeleteFunc(slices.Clone(table), func(f mesh.Frame) bool { return stations[0].Frame(f.Type) != nil })

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 )
 
@@ -22,7 +22,7 @@ func TestSlowNodeIsNoJavaNode(t *testing.T) {
 		}
 		c.own(1, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(2).String()+":57462")
 		c.own(2, "UdpDiscoveryEnabled=false", "TcpServers="+hostAddr(1).String()+":57462")
-		early, err := regionstore.Open(node.OfNode(c.nodes["1"]), "Rep") // accepts writes before the region is loaded
+		early, err := databases.OpenStore(node.OfNode(c.nodes["1"]), "Rep") // accepts writes before the region is loaded
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -15,7 +15,7 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 )
@@ -347,7 +347,7 @@ func TestStrictAnswersNoPeer(t *testing.T) {
 func TestStrictStore(t *testing.T) {
 	inBubble(t, func(c *services) {
 		strictly(c, 2)
-		s, err := regionstore.Open(node.OfNode(c.nodes["1"]), "Inv")
+		s, err := databases.OpenStore(node.OfNode(c.nodes["1"]), "Inv")
 		if err != nil || !s.Acks() {
 			t.Fatal(err)
 		}

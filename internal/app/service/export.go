@@ -18,7 +18,6 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
 	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
@@ -161,7 +160,7 @@ func writeDatabases(ctx context.Context, n *lateral.Node, plan databases.Plan, l
 	// The snapshot code belongs to the Redis server, so create a server that has no listeners.
 	c := plan.ServerConfig(n)
 	c.Logger = slog.New(slog.DiscardHandler)
-	c.Open = regionstore.Opener(node.OfNode(n))
+	c.Open = databases.StoreOpener(node.OfNode(n))
 	server, err := resp.New(c)
 	if err != nil {
 		return summary, err

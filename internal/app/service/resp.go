@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/ops/metrics"
 
@@ -185,7 +185,7 @@ func (v *service) openRESP(listeners map[string]string, hosts *topology.Director
 		return nil, err
 	}
 	o, c := v.options, v.databases.ServerConfig(v.node)
-	c.Open, c.Memory = v.openRegion, regionstore.DirectMemory
+	c.Open, c.Memory = v.openRegion, databases.DirectMemory
 	c.ObserveWait, c.SampleRate = v.observeWait, metrics.SampleRate
 	c.Service, c.Logger, c.SaveDir = o.Service, v.log, o.saveDir()
 	c.BackupDir, err = v.backupDir()
@@ -301,7 +301,7 @@ func undeclaredRegion(c *ccf.Config, region string) string {
 
 // openRegion opens a region for the RESP API.
 func (v *service) openRegion(name string) (keyspace.Store, error) {
-	s, err := regionstore.Open(node.OfNode(v.node), name)
+	s, err := databases.OpenStore(node.OfNode(v.node), name)
 	if err != nil {
 		return nil, err
 	}

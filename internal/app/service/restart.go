@@ -12,14 +12,13 @@ import (
 	"os/signal"
 	"path/filepath"
 
-	"lateral/internal/app/service/fdstore"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/resp/handover"
 )
 
 // During a restart under systemd, the connections of Redis clients are passed to the next process.
-// They are stored as one bundle of descriptors (see package fdstore): first an in-memory file with
+// They are stored as one bundle of descriptors (see fdstore_linux.go): first an in-memory file with
 // the clients' state, and then their sockets, in the same order as in that file.
 
 // A restartSignal distinguishes a restart from a stop. The systemd units set
@@ -28,7 +27,7 @@ type restartSignal chan os.Signal
 
 func watchRestartSignal() restartSignal {
 	r := make(restartSignal, 1)
-	if fdstore.Available() {
+	if hasFDStore() {
 		signal.Notify(r, os.Interrupt)
 	}
 	return r
@@ -64,9 +63,9 @@ func (v *service) prepareStop(restarts bool) (finish func()) {
 }
 
 // storeClients passes the clients' state and connections to systemd, and closes this process's
-// descriptors for them. path is the temporary socket path for fdstore.Bundle.
+// descriptors for them. path is the temporary socket path for bundleDescriptors.
 func storeClients(path string, h resp.Handover) error {
-	state, err := fdstore.MemoryFile(clientsName)
+	state, err := newMemoryFile(clientsName)
 	files := []*os.File{state}
 	defer func() { closeFiles(files) }()
 	for _, conn := range h.Conns {
@@ -79,15 +78,15 @@ func storeClients(path string, h resp.Handover) error {
 	if err := handover.Write(state, h.State); err != nil {
 		return err
 	}
-	bundle, err := fdstore.Bundle(path, files)
+	bundle, err := bundleDescriptors(path, files)
 	if err != nil {
 		return err
 	}
 	defer bundle.Close()
-	if err := fdstore.Add(clientsName, bundle); err != nil {
+	if err := addToFDStore(clientsName, bundle); err != nil {
 		return err
 	}
-	return fdstore.Sync()
+	return syncFDStore()
 }
 
 // resumedClients returns the clients that the previous process has passed on, if there are any that
@@ -111,7 +110,7 @@ func (v *service) resumedClients() resp.Handover {
 // loadClients reads the clients' state and connections from a bundle. If it fails, it closes all
 // the connections.
 func loadClients(bundle *os.File) (resp.Handover, error) {
-	files, err := fdstore.Unbundle(bundle)
+	files, err := unbundleDescriptors(bundle)
 	if len(files) == 0 {
 		return resp.Handover{}, err
 	}

@@ -18,7 +18,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"lateral/internal/app/redisconf"
-	"lateral/internal/app/service/fdstore"
 	"lateral/internal/redis/resp"
 	"lateral/internal/redis/resp/handover"
 	"lateral/internal/redis/setting"
@@ -81,7 +80,7 @@ func (s *fakeStore) handle(text string, control []byte) {
 // start simulates a process start: it empties the store, and returns the sockets that the new process receives.
 func (s *fakeStore) start(t *testing.T) *storedSockets {
 	t.Helper()
-	if err := fdstore.Sync(); err != nil {
+	if err := syncFDStore(); err != nil {
 		t.Fatal(err)
 	}
 	var files []*os.File
@@ -167,13 +166,13 @@ func TestFailedStartClosesClients(t *testing.T) {
 
 func TestUnknownStateClosesClients(t *testing.T) {
 	client, server := connectedPair(t, listening(t, "tcp", "127.0.0.1:0"))
-	state, err := fdstore.MemoryFile("state")
+	state, err := newMemoryFile("state")
 	if err != nil {
 		t.Fatal(err)
 	}
 	state.WriteString("lateral clients 2\n{}")
 	files := []*os.File{state, passed(t, server, "client")}
-	bundle, err := fdstore.Bundle(filepath.Join(t.TempDir(), "k"), files)
+	bundle, err := bundleDescriptors(filepath.Join(t.TempDir(), "k"), files)
 	if err != nil {
 		t.Fatal(err)
 	}

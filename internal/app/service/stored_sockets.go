@@ -15,7 +15,6 @@ import (
 	"strings"
 	"syscall"
 
-	"lateral/internal/app/service/fdstore"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/redis/resp"
 )
@@ -46,7 +45,7 @@ func EmptyStore() error {
 	if len(names) == 0 {
 		return nil
 	}
-	return fdstore.Remove(names...)
+	return removeFromFDStore(names...)
 }
 
 // storedSockets tracks the descriptors received from systemd's store, and the listeners that this
@@ -124,10 +123,10 @@ func (s *storedSockets) listen(o *Options, a address) (ln net.Listener, err erro
 	} else {
 		ln, err = o.listenAt(a)
 	}
-	if err != nil || !fdstore.Available() {
+	if err != nil || !hasFDStore() {
 		return ln, err
 	}
-	if err := fdstore.Add(name, ln.(syscall.Conn)); err != nil {
+	if err := addToFDStore(name, ln.(syscall.Conn)); err != nil {
 		s.log.Warn("systemd does not keep a listener, so a restart refuses connections", "addr", a.target, "error", err)
 		return ln, nil
 	}
@@ -141,7 +140,7 @@ func (s *storedSockets) release() {
 	if len(s.stored) == 0 {
 		return
 	}
-	if err := fdstore.Remove(slices.Collect(maps.Keys(s.stored))...); err != nil {
+	if err := removeFromFDStore(slices.Collect(maps.Keys(s.stored))...); err != nil {
 		s.log.Warn("systemd keeps the listeners open until the unit has stopped", "error", err)
 	}
 	clear(s.stored)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 )
 
@@ -174,7 +174,7 @@ type key struct {
 	// zeroOff allows a size of 0, which turns the limit off, although 0 is below the minimum.
 	zeroOff bool
 	// hosts says how the values on different hosts must relate. test/mistakes checks it for each key.
-	hosts agreement.Rule
+	hosts cache.AgreementRule
 	// regionRule is set for a region's key that peers compare value by value; see RegionRules.
 	regionRule *RegionRule
 
@@ -240,10 +240,10 @@ func (k *key) hidden() *key                { k.secret = true; return k }
 func (k *key) orZero() *key                { k.zeroOff = true; return k }
 func (k *key) least(n int64) *key          { k.low = n; return k }
 
-func (k *key) mustAgree() *key   { k.hosts = agreement.Agree; return k }
-func (k *key) mustDiffer() *key  { k.hosts = agreement.Differ; return k }
-func (k *key) mustMeet() *key    { k.hosts = agreement.Meet; return k }
-func (k *key) shouldAgree() *key { k.hosts = agreement.Harmless; return k }
+func (k *key) mustAgree() *key   { k.hosts = cache.MustAgree; return k }
+func (k *key) mustDiffer() *key  { k.hosts = cache.MustDiffer; return k }
+func (k *key) mustMeet() *key    { k.hosts = cache.MustMeet; return k }
+func (k *key) shouldAgree() *key { k.hosts = cache.MayDiffer; return k }
 
 func (k *key) comparedAs(rule RegionRule) *key { k.regionRule = &rule; return k }
 

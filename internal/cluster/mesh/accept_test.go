@@ -15,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/testutil/memnet"
@@ -42,7 +41,7 @@ func TestInvalidOpeningsAreRefused(t *testing.T) {
 		"group":     named(func(h *hello) { h.Group = "224.0.0.1:6789" }),
 		"version":   named(func(h *hello) { h.Version = Version - 1 }),
 		"no profile": named(func(h *hello) {
-			h.Settings = &agreement.EndpointSettings{Regions: map[string]agreement.RegionSettings{"": {}}}
+			h.Settings = &cache.EndpointSettings{Regions: map[string]cache.RegionSettings{"": {}}}
 		}),
 		"long name":   named(func(h *hello) { h.Host = strings.Repeat("h", MaxName+1) }),
 		"escape":      named(func(h *hello) { h.Service = "\x1b[2Jx" }),

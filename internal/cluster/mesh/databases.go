@@ -6,8 +6,8 @@ import (
 	"encoding/json"
 	"slices"
 
+	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
-	"lateral/internal/base/role"
 )
 
 // A Layer gives the replication protocol of databases the hooks that it needs beyond frames and
@@ -92,7 +92,7 @@ func (m *Mesh) IsOrderedElsewhere(region string) bool {
 }
 
 // mayChangeModeLocked reports whether the member can take over the contents of a database.
-func (p *Member) mayChangeModeLocked() bool { return p.lastHello.Receive && p.Role() >= role.Full }
+func (p *Member) mayChangeModeLocked() bool { return p.lastHello.Receive && p.Role() >= cache.FullPeer }
 
 // A Lender is a database that may be unable to pass its contents to the nodes that have another mode.
 type Lender interface{ CanLend() bool }
@@ -121,7 +121,7 @@ func (p *Member) Replicates(region string) bool {
 
 func (p *Member) replicatesLocked(region string) bool {
 	mode := p.shares[region]
-	if mode == coherence.Ordered || p.Role() < role.Full {
+	if mode == coherence.Ordered || p.Role() < cache.FullPeer {
 		return mode.Replicated() && !p.m.catalog.IsOrdered(region)
 	}
 	return mode.Replicated()

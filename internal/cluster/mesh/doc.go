@@ -91,7 +91,7 @@
 //	20 goaway    JSON: reason, leaving (the node shuts down), unread (it leaves with changes that the receiver has not acknowledged, which counts as a gap),
 //	             duplicate (another link is kept), ended (IDs of members that have exited, 8 bytes each), exits (a shutdown, not a rejoin)
 //	21 shares    JSON: regions created since the hello, each with name and mode
-//	36 message   text channel; text message: see package question; only to peers with messages in their hello
+//	36 message   text channel; text message: see survey.Exchange; only to peers with messages in their hello
 //	37 reckon    (uint64 ID, byte converge.Standing, byte 1 if it receives changes) for each member in the sender's member set, including the sender
 //	38 front     uint64 time up to which all writes of the sender have been sent to the receiver, 0: unchanged; uint64 the sender's F;
 //	             uint64 time up to which everything is replicated to all members that the sender counts

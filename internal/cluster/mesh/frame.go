@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"io"
 
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/netconn"
 	"lateral/internal/storage/changelog"
 )
@@ -53,7 +53,7 @@ const (
 	frameGap     FrameType = 8  // the sender's log has dropped changes that the receiver has not read
 	frameGoaway  FrameType = 20 // the sender closes this link, with the reason
 	frameShares  FrameType = 21 // regions created since the hello (JSON)
-	frameMessage FrameType = 36 // a question to all nodes, or an answer; see package question
+	frameMessage FrameType = 36 // a question to all nodes, or an answer; see survey.Exchange
 	// the members that must have a removal before the sender purges its tombstone
 	frameReckon FrameType = 37
 	frameFront  FrameType = 38 // up to which times the sender, and all members, have every write
@@ -75,24 +75,24 @@ const BatchFrameSize = 64 << 10
 // linkFrames returns the frames that this package receives itself.
 func linkFrames() []Frame {
 	return []Frame{
-		{Type: frameHello, Name: "hello", Needs: role.Any, Limit: maxHello, Receive: (*Link).handleSecondHello},
-		{Type: frameResume, Name: "resume", Needs: role.Any, Receive: (*Link).handleResume},
-		{Type: frameNames, Name: "names", Needs: role.Any, Limit: maxHello, Receive: (*Link).handleNames},
-		{Type: frameChanges, Name: "changes", Needs: role.Any, Limit: MaxDataFrame, Receive: (*Link).applyChanges},
-		{Type: frameAck, Name: "ack", Needs: role.Any, Receive: (*Link).handleAck},
-		{Type: frameBeat, Name: "beat", Needs: role.Any, Receive: (*Link).handleHeartbeat},
-		{Type: frameRow, Name: "row", Needs: role.Any, Limit: maxRow, Receive: (*Link).handleRow},
-		{Type: frameGap, Name: "gap", Needs: role.Any, Receive: (*Link).handleGap},
-		{Type: frameGoaway, Name: "goaway", Needs: role.Any, Receive: (*Link).handleGoaway},
-		{Type: frameShares, Name: "shares", Needs: role.Any, Limit: maxHello, Receive: (*Link).handleShares},
-		{Type: frameMessage, Name: "message", Needs: role.Witness, Limit: maxMessage, Receive: (*Link).handleMessage},
-		{Type: frameReckon, Name: "reckon", Needs: role.Any, Receive: (*Link).handleMemberSet},
-		{Type: frameFront, Name: "front", Needs: role.Any, Receive: (*Link).handleFrontier},
-		{Type: frameReplay, Name: "replay", Needs: role.Any, Receive: (*Link).handleReplay},
-		{Type: frameFragment, Name: "fragment", Needs: role.Any, Limit: MaxListFrame},
-		{Type: framePriority, Name: "priority", Needs: role.Any, Limit: maxMessage, Receive: (*Link).handlePriority},
-		{Type: framePriorityAck, Name: "priority-ack", Needs: role.Any, Receive: (*Link).handlePriorityAck},
-		{Type: frameLifeline, Name: "lifeline", Needs: role.Any, Receive: (*Link).handleLifeline},
+		{Type: frameHello, Name: "hello", Needs: cache.AnyPeer, Limit: maxHello, Receive: (*Link).handleSecondHello},
+		{Type: frameResume, Name: "resume", Needs: cache.AnyPeer, Receive: (*Link).handleResume},
+		{Type: frameNames, Name: "names", Needs: cache.AnyPeer, Limit: maxHello, Receive: (*Link).handleNames},
+		{Type: frameChanges, Name: "changes", Needs: cache.AnyPeer, Limit: MaxDataFrame, Receive: (*Link).applyChanges},
+		{Type: frameAck, Name: "ack", Needs: cache.AnyPeer, Receive: (*Link).handleAck},
+		{Type: frameBeat, Name: "beat", Needs: cache.AnyPeer, Receive: (*Link).handleHeartbeat},
+		{Type: frameRow, Name: "row", Needs: cache.AnyPeer, Limit: maxRow, Receive: (*Link).handleRow},
+		{Type: frameGap, Name: "gap", Needs: cache.AnyPeer, Receive: (*Link).handleGap},
+		{Type: frameGoaway, Name: "goaway", Needs: cache.AnyPeer, Receive: (*Link).handleGoaway},
+		{Type: frameShares, Name: "shares", Needs: cache.AnyPeer, Limit: maxHello, Receive: (*Link).handleShares},
+		{Type: frameMessage, Name: "message", Needs: cache.WitnessPeer, Limit: maxMessage, Receive: (*Link).handleMessage},
+		{Type: frameReckon, Name: "reckon", Needs: cache.AnyPeer, Receive: (*Link).handleMemberSet},
+		{Type: frameFront, Name: "front", Needs: cache.AnyPeer, Receive: (*Link).handleFrontier},
+		{Type: frameReplay, Name: "replay", Needs: cache.AnyPeer, Receive: (*Link).handleReplay},
+		{Type: frameFragment, Name: "fragment", Needs: cache.AnyPeer, Limit: MaxListFrame},
+		{Type: framePriority, Name: "priority", Needs: cache.AnyPeer, Limit: maxMessage, Receive: (*Link).handlePriority},
+		{Type: framePriorityAck, Name: "priority-ack", Needs: cache.AnyPeer, Receive: (*Link).handlePriorityAck},
+		{Type: frameLifeline, Name: "lifeline", Needs: cache.AnyPeer, Receive: (*Link).handleLifeline},
 	}
 }
 

@@ -15,7 +15,6 @@ import (
 	"time"
 	"unicode"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
@@ -147,9 +146,9 @@ type hello struct {
 	// RaftRegions lists the exact regions of a release that replicates them with Raft; see checkRelease.
 	RaftRegions []string `json:"exact,omitempty"`
 	// Siblings lists the other endpoints of the sender's process that use discovery.
-	Siblings []cache.Sibling             `json:"siblings,omitempty"`
-	Settings *agreement.EndpointSettings `json:"settings,omitempty"`
-	Layer    json.RawMessage             `json:"order,omitempty"` // the Layer's part of the hello; nil if the sender has no databases
+	Siblings []cache.Sibling         `json:"siblings,omitempty"`
+	Settings *cache.EndpointSettings `json:"settings,omitempty"`
+	Layer    json.RawMessage         `json:"order,omitempty"` // the Layer's part of the hello; nil if the sender has no databases
 	// Silent maps each unlinked member to the Unix time, in ms, since which the sender has had no
 	// link with it.
 	Silent map[id]int64 `json:"silent,omitempty"`
@@ -411,11 +410,11 @@ const (
 // BoundedSettings returns s if it fits into a hello. Otherwise it leaves out the region settings, and
 // peers then compare only the region modes. The profile is left out next.
 // It returns nil if the rest is still too large.
-func BoundedSettings(s *agreement.EndpointSettings) *agreement.EndpointSettings {
+func BoundedSettings(s *cache.EndpointSettings) *cache.EndpointSettings {
 	withoutRegions, least := *s, *s
 	withoutRegions.Regions = nil
 	least.Regions, least.Profile = nil, nil
-	for _, part := range []*agreement.EndpointSettings{s, &withoutRegions, &least} {
+	for _, part := range []*cache.EndpointSettings{s, &withoutRegions, &least} {
 		text, _ := json.Marshal(part) // strings and maps of them cannot fail
 		if len(text) <= maxSettings {
 			return part

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 )
 
@@ -224,7 +223,7 @@ func (l *Link) handleRow(s *Payload) error {
 	if err := s.JSON(&f); err != nil {
 		return err
 	}
-	if forget := l.m.dialer.former.Forget; f.Forget != "" && forget != nil && l.Role() != role.Removed {
+	if forget := l.m.dialer.former.Forget; f.Forget != "" && forget != nil && l.Role() != cache.RemovedPeer {
 		forget(f.Forget)
 	}
 	l.peer.mu.Lock()

@@ -115,7 +115,7 @@ type Member struct {
 	id      cache.NodeID
 	touched time.Time    // when the record was last used; guarded by MemberList.mu
 	lapsed  atomic.Bool  // absent for longer than MaxAbsence; see member_set.go
-	role    atomic.Int32 // a role.Role; see member_roles.go
+	role    atomic.Int32 // a cache.PeerRole; see member_roles.go
 
 	// adopting is held while one link replaces another. It is a channel because its holder
 	// waits for the old link to end, and synctest does not count a goroutine that waits for a

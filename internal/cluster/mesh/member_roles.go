@@ -5,7 +5,7 @@ package mesh
 import (
 	"cmp"
 
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 )
 
 // A peer's role determines which frames it may exchange. The Layer sets the role before the first
@@ -18,22 +18,22 @@ import (
 
 // SetRole sets the peer's role; it is called by the Layer. The role belongs to the peer's process,
 // so it survives reconnects.
-func (l *Link) SetRole(r role.Role) {
-	was := role.Role(l.peer.role.Swap(int32(r)))
-	if r == role.Removed && was != r {
+func (l *Link) SetRole(r cache.PeerRole) {
+	was := cache.PeerRole(l.peer.role.Swap(int32(r)))
+	if r == cache.RemovedPeer && was != r {
 		l.m.c.Logger.Info("a connected host has been removed from the cluster; it is notified, and gets no access to the databases", "peer", l.Name())
 	}
 }
 
 // Role returns the peer's role.
-func (l *Link) Role() role.Role { return l.peer.Role() }
+func (l *Link) Role() cache.PeerRole { return l.peer.Role() }
 
-// Role returns the member's role, which is role.Full unless a Layer has set another. p may be nil.
-func (p *Member) Role() role.Role {
+// Role returns the member's role, which is cache.FullPeer unless a Layer has set another. p may be nil.
+func (p *Member) Role() cache.PeerRole {
 	if p == nil { // the link has not been adopted yet
-		return role.Full
+		return cache.FullPeer
 	}
-	return cmp.Or(role.Role(p.role.Load()), role.Full)
+	return cmp.Or(cache.PeerRole(p.role.Load()), cache.FullPeer)
 }
 
 // Permits reports whether frames of a type are exchanged with the peer.
@@ -56,7 +56,7 @@ func (l *Link) receiver(f *Frame) func(*Link, *Payload) error {
 
 // Forbids reports whether the peer's role denies it access to the keys of region r, which may be
 // nil.
-func (l *Link) Forbids(r Region) bool { return l.Role() < role.Full && isOrderedRegion(r) }
+func (l *Link) Forbids(r Region) bool { return l.Role() < cache.FullPeer && isOrderedRegion(r) }
 
 // IsLight reports whether the peer is a light host.
 func (l *Link) IsLight() bool { return l.peerHello.Settings != nil && l.peerHello.Settings.Light }
@@ -64,5 +64,5 @@ func (l *Link) IsLight() bool { return l.peerHello.Settings != nil && l.peerHell
 // MayHoldReplica reports whether the peer may hold a replica of region r, which may be nil. Light hosts,
 // witnesses and removed hosts hold no replica of a database.
 func (l *Link) MayHoldReplica(r Region) bool {
-	return (l.Role() == role.Full && !l.IsLight()) || !isOrderedRegion(r)
+	return (l.Role() == cache.FullPeer && !l.IsLight()) || !isOrderedRegion(r)
 }

@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/sleep"
@@ -133,7 +132,7 @@ type Config struct {
 	LightPeer bool
 	Siblings  []cache.Sibling // the process's other endpoints
 	// Settings is compared with the peers' settings; if nil, only region modes are compared.
-	Settings *agreement.EndpointSettings
+	Settings *cache.EndpointSettings
 
 	Listener net.Listener // nil if Receive is false, except on a light peer
 	Dial     func(ctx context.Context, addr string) (net.Conn, error)

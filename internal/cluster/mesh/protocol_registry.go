@@ -8,7 +8,6 @@ import (
 	"fmt"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 )
 
@@ -19,7 +18,7 @@ type Frame struct {
 	Limit int // largest payload in bytes; 0 means 64 KiB
 
 	// Needs is the lowest role that a peer must have to send or receive the frame (member_roles.go).
-	Needs role.Role
+	Needs cache.PeerRole
 	// Refuse is called instead of Receive for a peer with a lower role, which may be waiting for a
 	// reply. If Refuse is nil, the frame is dropped.
 	Refuse func(*Link, *Payload) error

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 	"lateral/internal/testutil/memnet"
 )
 
@@ -21,7 +21,7 @@ func TestRegisteredFrame(t *testing.T) {
 		n := memnet.New()
 		a := newStation(t, n, 1, 1)
 		got := make(chan uint64, 3)
-		a.Handle(Frame{Type: frameProbe, Name: "probe", Needs: role.Any, Limit: 8, Receive: func(_ *Link, p *Payload) error {
+		a.Handle(Frame{Type: frameProbe, Name: "probe", Needs: cache.AnyPeer, Limit: 8, Receive: func(_ *Link, p *Payload) error {
 			got <- p.Uint64()
 			return nil
 		}})

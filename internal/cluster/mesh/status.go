@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/converge"
 )
@@ -254,7 +253,7 @@ func (m *Mesh) Vitals() Vitals {
 	up := map[cache.NodeID]bool{m.ID(): true}
 	for _, l := range m.memberList.Links() {
 		up[l.peer.id] = true
-		if l.Role() != role.Removed { // A removed host's problems do not affect the cluster's health.
+		if l.Role() != cache.RemovedPeer { // A removed host's problems do not affect the cluster's health.
 			v.Links = append(v.Links, l.vitals())
 		}
 	}

@@ -188,7 +188,7 @@ func (n *Process) InNetworkOf(ip string) bool {
 	})
 }
 
-// SuspensionOf returns the function to use as clock.Shared.Suspended: the simulated host's, if
+// SuspensionOf returns the function to use as SharedClock.Suspended: the simulated host's, if
 // network provides one, and otherwise the machine's.
 func SuspensionOf(network Network) func() time.Duration {
 	if simulated, ok := network.(interface{ Suspended() time.Duration }); ok {

@@ -16,7 +16,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/tlsfiles"
-	"lateral/internal/cluster/clock"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/storage/limits"
 	"lateral/internal/storage/vfs"
@@ -32,7 +31,7 @@ type Process struct {
 	Network       Network
 	Log           *slog.Logger
 	Wall          func() time.Time // returns the time on the node's clock; the same as Time.Now
-	Time          clock.Shared
+	Time          SharedClock
 	Clock         cache.Clock
 	Limiter       limits.Limiter
 	StateDir      string

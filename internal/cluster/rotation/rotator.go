@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
@@ -115,7 +114,7 @@ func New(m *mesh.Mesh, c Config) *Rotator {
 	r.own.Store(&localState{Record: c.Record})
 	r.lights.names.Store(&c.Lights)
 	r.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return new(linkState) })
-	m.Handle(mesh.Frame{Type: frameSecret, Name: "secret", Needs: role.Witness, Receive: r.receive})
+	m.Handle(mesh.Frame{Type: frameSecret, Name: "secret", Needs: cache.WitnessPeer, Receive: r.receive})
 	m.On.LinkUp.Add(func(l *mesh.Link) { sleep.Wake(r.wake) })
 	m.AddTask(r.run)
 	// Catch up with a rotation that this service has missed, before the old secret can admit a peer.

@@ -5,8 +5,6 @@ package secret
 import (
 	"fmt"
 	"os"
-
-	"lateral/internal/base/password"
 )
 
 // ReadPassword returns the first line of a file, which is a password or token for API clients. It
@@ -21,7 +19,7 @@ func ReadPassword(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	word, err := password.Parse(text)
+	word, err := ParsePasswordText(text)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}

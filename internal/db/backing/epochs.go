@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"lateral/internal/storage/remote/epochs"
 	"lateral/internal/storage/remote/masters"
 )
 
@@ -17,9 +16,9 @@ import (
 type loggedEpochs struct {
 	// Servers and Sentinel are the configured addresses and the master's name. They identify the
 	// deployment, since the keys can move to another deployment with unrelated epochs.
-	Servers  []string      `json:"servers"`
-	Sentinel string        `json:"sentinel,omitempty"`
-	Masters  epochs.Claims `json:"masters"`
+	Servers  []string       `json:"servers"`
+	Sentinel string         `json:"sentinel,omitempty"`
+	Masters  masters.Claims `json:"masters"`
 }
 
 func (l *link) currentEpochs() loggedEpochs {

@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/endpoints"
@@ -150,7 +149,7 @@ func (hl *List) forgetUnlisted(name string) {
 // ForgetRemoved is called when a link closes. If the peer is a removed host, the mesh stops waiting
 // for it, however long ago it was removed.
 func (hl *List) ForgetRemoved(l *mesh.Link) {
-	if l.Role() == role.Removed {
+	if l.Role() == cache.RemovedPeer {
 		hl.Owner.ForgetHost(l.Member().ID().String())
 	}
 }

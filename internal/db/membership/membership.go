@@ -29,7 +29,6 @@ import (
 	"lateral/internal/db/witnessadmin"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/flushed"
 )
 
 // A membership is the content of cluster.json. It records which cluster the data directory belongs
@@ -437,7 +436,7 @@ func ReadShared(files vfs.FS, dataDir string) ([]settingstore.Entry, error) {
 // DropFlushes deletes the copies of flushed databases that dataDir retains. It is meant for a
 // directory that is being moved to a backup name, where they would never expire.
 func (reg *Registry) DropFlushes(dataDir string) {
-	if err := vfs.RemoveAll(reg.Process.FS, filepath.Join(dataDir, flushed.DirName)); err != nil {
+	if err := vfs.RemoveAll(reg.Process.FS, filepath.Join(dataDir, archive.FlushedDirName)); err != nil {
 		reg.Process.Log.Warn("flushed data cannot be deleted", "error", err)
 	}
 }

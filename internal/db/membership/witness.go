@@ -17,7 +17,7 @@ import (
 	"lateral/internal/db/replication"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/vfs"
-	"lateral/internal/transfer/archive/flushed"
+	"lateral/internal/transfer/archive"
 )
 
 // CheckWitness returns an error if the configuration makes a witness of a host that has databases in
@@ -49,7 +49,7 @@ func hasDatabaseRecords(fsys vfs.FS, c *ccf.Config, dataDir string) bool {
 	var probe recordProbe
 	open := func(name string) persist.Target {
 		settings, _ := c.Region(name)
-		if settings.Mode == ccf.ModeOrdered || strings.HasPrefix(name, ccf.DatabasePrefix) || strings.HasPrefix(name, flushed.LoggedPrefix) {
+		if settings.Mode == ccf.ModeOrdered || strings.HasPrefix(name, ccf.DatabasePrefix) || strings.HasPrefix(name, archive.LoggedFlushPrefix) {
 			return &probe
 		}
 		return nil

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/db/replication/partial"
 	"lateral/internal/db/replication/replica"
 	"lateral/internal/db/replication/view"
@@ -77,7 +76,7 @@ type Link interface {
 	// Abandon closes the link for the given reason.
 	Abandon(why error)
 	// SetRole limits what the peer may request, and what it is sent.
-	SetRole(role.Role)
+	SetRole(cache.PeerRole)
 
 	// Addrs returns the addresses at which the peer can be dialed.
 	Addrs() []string

@@ -16,7 +16,6 @@ import (
 	"lateral/internal/base/borrow"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/invariant"
-	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/base/watchdog"
@@ -640,13 +639,13 @@ func (e *Executor) enqueue(from cache.NodeID, r *Request) error {
 		e.core.wake()
 	}
 	origin := e.core.roleOf(m)
-	if m.received.View.Epoch() != e.core.View().Epoch() || origin == role.Removed || (r.service == RESP && e.isFromBacklog(m)) {
+	if m.received.View.Epoch() != e.core.View().Epoch() || origin == cache.RemovedPeer || (r.service == RESP && e.isFromBacklog(m)) {
 		// The sender is in another epoch or has been removed, or its client may have given up. No primary has
 		// epoch number 0, so the request will be returned as not run.
 		r.epochNumber = 0
 	}
 	r.forbidden = !r.service.permits(origin)
-	r.FromWitness = origin == role.Witness
+	r.FromWitness = origin == cache.WitnessPeer
 	e.core.queue.add(executorJob{request: r})
 	return nil
 }

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"lateral/internal/base/valuecodec"
-	"lateral/internal/db/replication/ballot"
 	"lateral/internal/db/replication/replica"
 	"lateral/internal/db/replication/view"
 )
@@ -25,9 +24,9 @@ import (
 type hostRecord struct {
 	Version int `json:"version"`
 	view.Record
-	Ballot   *ballot.State `json:"ballot,omitempty"`
-	Place    hostLocation  `json:"place"`
-	Checksum uint32        `json:"checksum,omitempty"` // CRC-32 of the line without this field
+	Ballot   *view.BallotState `json:"ballot,omitempty"`
+	Place    hostLocation      `json:"place"`
+	Checksum uint32            `json:"checksum,omitempty"` // CRC-32 of the line without this field
 }
 
 const recordVersion = 1

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/db/replication/replica"
 	"lateral/internal/db/replication/view"
@@ -267,7 +266,7 @@ func (l *Lead) receiveSubscribe(m *member, text string) error {
 	// Any subscribe message ends the previous subscription.
 	l.endFeed(m)
 	v := l.core.View()
-	if s.ID == 0 || !l.core.leading.Load() || s.Epoch != v.Epoch() || l.core.roleOf(m) < role.Full || m.state.Light {
+	if s.ID == 0 || !l.core.leading.Load() || s.Epoch != v.Epoch() || l.core.roleOf(m) < cache.FullPeer || m.state.Light {
 		return nil
 	}
 	f := l.replicaOf(m.process)

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/storage/changelog"
 )
@@ -44,7 +43,7 @@ func (l *fakeLink) SendLong(head, body []byte)  { l.Send(append(head, body...), 
 func (l *fakeLink) Send(message []byte, _ bool) { l.sent = append(l.sent, string(message)) }
 func (l *fakeLink) Idle() bool                  { return true }
 func (l *fakeLink) Silence() time.Duration      { return 0 }
-func (l *fakeLink) SetRole(role.Role)           {}
+func (l *fakeLink) SetRole(cache.PeerRole)      {}
 func (l *fakeLink) Abandon(error)               {}
 
 // newMember returns a Replicator that reconciles only when the test calls reconcile.

@@ -5,16 +5,16 @@ package replication
 import (
 	"testing"
 
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 )
 
 func TestAccessToEveryService(t *testing.T) {
 	for s := range services {
 		changesNoKey := s == barrier || s == emptyWrites || s == Settings || s == Guard
-		if !s.permits(role.Full) && s != retired {
+		if !s.permits(cache.FullPeer) && s != retired {
 			t.Errorf("service %d has no rule in serviceNeeds", s)
 		}
-		if s.permits(role.Witness) != changesNoKey || s.permits(role.Removed) {
+		if s.permits(cache.WitnessPeer) != changesNoKey || s.permits(cache.RemovedPeer) {
 			t.Errorf("service %d needs %v", s, serviceNeeds[s])
 		}
 	}

@@ -12,7 +12,6 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/db/replication/arbiter"
-	"lateral/internal/db/replication/ballot"
 	"lateral/internal/db/replication/view"
 )
 
@@ -25,8 +24,8 @@ type Views struct {
 	session    *lightSession
 	reads      *Reads
 
-	machine  *view.Machine  // nil before Open
-	ballot   *ballot.Ballot // nil until it is needed
+	machine  *view.Machine // nil before Open
+	ballot   *view.Ballot  // nil until it is needed
 	ballotOf view.ID
 	recorder recordWriter
 	location locationState
@@ -117,17 +116,17 @@ func (v *Views) identity(id view.HostID) view.Identity {
 	return view.Identity{ID: id, Process: v.core.config.Node, Name: v.core.host.Name, Witness: v.core.host.Witness, Ephemeral: v.core.host.Ephemeral, KnowsLights: true}
 }
 
-func (v *Views) openBallot(stored *ballot.State) {
+func (v *Views) openBallot(stored *view.BallotState) {
 	var voters []uint64
 	for _, id := range v.machine.View.Voters() {
 		voters = append(voters, uint64(id))
 	}
-	v.ballot, v.ballotOf = ballot.New(uint64(v.machine.Host), voters, stored), v.machine.View.ID()
+	v.ballot, v.ballotOf = view.NewBallot(uint64(v.machine.Host), voters, stored), v.machine.View.ID()
 }
 
 func (v *Views) hasBallot() bool { return v.ballot != nil && v.ballotOf == v.machine.View.ID() }
 
-func (v *Views) ensureBallot() *ballot.Ballot {
+func (v *Views) ensureBallot() *view.Ballot {
 	if !v.hasBallot() {
 		v.openBallot(nil)
 	}
@@ -148,7 +147,7 @@ func (v *Views) receiveVote(from *member, text string) error {
 	if err := json.Unmarshal([]byte(text), &in); err != nil {
 		return errMessage
 	}
-	message, err := ballot.Decode(in.Raft)
+	message, err := view.DecodeBallotMessage(in.Raft)
 	if err != nil {
 		return errMessage
 	}

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
@@ -78,10 +77,10 @@ func NewGossip(m *mesh.Mesh, store *Store) *Gossip {
 	g.stateOf = mesh.PerLink(m, func(*mesh.Link) *linkState { return &linkState{unwatch: func() {}, asked: make(chan struct{}, 1)} })
 	m.Handle(
 		// The limit exceeds MaxBytes because partitioned hosts may each have filled their store.
-		mesh.Frame{Type: frameSettings, Name: "settings", Needs: role.Witness, Limit: 8 * MaxBytes, Receive: g.receiveSettings},
-		mesh.Frame{Type: frameConfirm, Name: "confirm", Needs: role.Witness, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
-		mesh.Frame{Type: frameStored, Name: "stored", Needs: role.Any, Receive: g.receiveStored},
-		mesh.Frame{Type: frameInForce, Name: "in-force", Needs: role.Witness, Limit: MaxBytes, Receive: g.receiveReport},
+		mesh.Frame{Type: frameSettings, Name: "settings", Needs: cache.WitnessPeer, Limit: 8 * MaxBytes, Receive: g.receiveSettings},
+		mesh.Frame{Type: frameConfirm, Name: "confirm", Needs: cache.WitnessPeer, Receive: mesh.With(g.stateOf, (*linkState).receiveConfirm)},
+		mesh.Frame{Type: frameStored, Name: "stored", Needs: cache.AnyPeer, Receive: g.receiveStored},
+		mesh.Frame{Type: frameInForce, Name: "in-force", Needs: cache.WitnessPeer, Limit: MaxBytes, Receive: g.receiveReport},
 	)
 	m.On.LinkUp.Add(g.linkUp)
 	m.On.LinkEnding.Add(func(l *mesh.Link) { g.stateOf(l).unwatch() })
@@ -276,7 +275,7 @@ func (g *Gossip) Replicate(ctx context.Context) error {
 	var witnesses, lights, others []*mesh.Link
 	for _, l := range g.mesh.MemberList().Links() {
 		switch {
-		case l.Role() < role.Full:
+		case l.Role() < cache.FullPeer:
 			witnesses = append(witnesses, l)
 		case l.IsLight():
 			lights = append(lights, l)

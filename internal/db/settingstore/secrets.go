@@ -3,7 +3,7 @@
 package settingstore
 
 import (
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -40,7 +40,7 @@ func (s *Store) entriesToSave() []Entry {
 
 // entriesFor returns entries in the form in which a peer may have them.
 func (s *Store) entriesFor(l *mesh.Link, entries []Entry) []Entry {
-	if s.secrets == nil || (l.Role() == role.Full && !l.IsLight()) {
+	if s.secrets == nil || (l.Role() == cache.FullPeer && !l.IsLight()) {
 		return entries
 	}
 	return mapEntries(entries, s.secrets.Strip)

@@ -23,7 +23,7 @@ import (
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/store"
 	"lateral/internal/storage/vfs"
-	"lateral/internal/transfer/archive/flushed"
+	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/rdb/export"
 )
@@ -121,7 +121,7 @@ func (x Export) replay(im *Import) (map[string]*store.Table, persist.Loaded, err
 		}))
 	}
 	loaded, _, err := persist.Inspect(x.FS, x.DataDir, func(stored string) persist.Target {
-		return targets[strings.TrimPrefix(stored, flushed.LoggedPrefix)]
+		return targets[strings.TrimPrefix(stored, archive.LoggedFlushPrefix)]
 	})
 	if err == nil && len(loaded.Damage) > 0 {
 		err = fmt.Errorf("the files in %s are damaged: %s", x.DataDir, strings.Join(loaded.Damage, "; "))

@@ -19,7 +19,7 @@ import (
 	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/storage/disk"
 	"lateral/internal/storage/persist"
-	"lateral/internal/transfer/archive/flushed"
+	"lateral/internal/transfer/archive"
 )
 
 // A tier is the directory of one database under one DiskPath.
@@ -163,7 +163,7 @@ func (im *Import) scanFiles() (loaded persist.Loaded, err error) {
 		return loaded, nil
 	}
 	loaded, im.snapshot, err = persist.Inspect(im.process.FS, im.process.DataDir(), func(stored string) persist.Target {
-		if name := strings.TrimPrefix(stored, flushed.LoggedPrefix); im.isDatabase(name) {
+		if name := strings.TrimPrefix(stored, archive.LoggedFlushPrefix); im.isDatabase(name) {
 			return persist.TargetFunc(im.database(name).scan)
 		}
 		return nil

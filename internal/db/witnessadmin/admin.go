@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
@@ -371,7 +370,7 @@ func WithoutURL(e settingstore.Entry) settingstore.Entry {
 
 // needsURL reports whether this host may have to connect to the SQL server.
 func (a *Admin) needsURL() bool {
-	return a.config.Replicator.Role() == role.Full && !a.config.Replicator.IsLight() && !a.hasLeft.Load()
+	return a.config.Replicator.Role() == cache.FullPeer && !a.config.Replicator.IsLight() && !a.hasLeft.Load()
 }
 
 // ForgetURL deletes the URL from the settings file of a host that leaves its cluster.

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/db/replication"
@@ -227,8 +227,8 @@ func (a *Admin) linkTo(h replication.HostState) *mesh.Link {
 
 func (a *Admin) handleFrames() {
 	a.config.Mesh.Handle(
-		mesh.Frame{Type: frameTest, Name: "sql-test", Needs: role.Witness, Receive: a.receiveStep},
-		mesh.Frame{Type: frameTested, Name: "sql-tested", Needs: role.Witness, Receive: a.receiveResult},
+		mesh.Frame{Type: frameTest, Name: "sql-test", Needs: cache.WitnessPeer, Receive: a.receiveStep},
+		mesh.Frame{Type: frameTested, Name: "sql-tested", Needs: cache.WitnessPeer, Receive: a.receiveResult},
 	)
 }
 

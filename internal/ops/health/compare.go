@@ -11,14 +11,13 @@ import (
 	"time"
 	"unicode"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/setting"
 )
 
 // Only this package compares the settings of hosts. A row in the table of package setting or ccf declares an
-// agreement.Rule, so a new setting needs no code here. The values arrive in three forms, each of which has a
+// cache.AgreementRule, so a new setting needs no code here. The values arrive in three forms, each of which has a
 // released field in the status:
 //
 //   - Profiles hold what is fixed when a node starts. They are compared for nodes that know each other, either
@@ -160,9 +159,9 @@ func (c *comparison) compareNodeSettings(p nodePair) {
 func (c *comparison) applyRules(p nodePair, here, there []cache.ComparedSetting, code string) {
 	for _, a := range here {
 		b, found := settingNamed(there, a.Name)
-		switch rule := agreement.Rule(a.Rule); {
+		switch rule := cache.AgreementRule(a.Rule); {
 		case !found, !rule.IsBrokenBy(a.Value, b.Value):
-		case rule != agreement.Differ:
+		case rule != cache.MustDiffer:
 			c.add(Problem{Code: code, Subject: a.Name, Key: a.Name, Value: p.describe(a, b)})
 		case p.machines() != "":
 			c.add(Problem{Code: sameIdentity, Subject: a.Name, Key: a.Value, Value: fmt.Sprintf("%s is %s on both %s", a.Name, a.Value, p.machines())})

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
@@ -16,7 +15,7 @@ import (
 
 // A LinkEnd holds what is known about the settings at one end of a link.
 type LinkEnd struct {
-	agreement.EndpointSettings
+	cache.EndpointSettings
 	Service  string
 	Receives bool
 	Modes    map[string]coherence.Mode // of the regions that exist on the endpoint
@@ -25,11 +24,11 @@ type LinkEnd struct {
 
 var regionRules = ccf.RegionRules()
 
-func modeOf(r agreement.RegionSettings) coherence.Mode { return coherence.Mode(r.Mode.Value) }
+func modeOf(r cache.RegionSettings) coherence.Mode { return coherence.Mode(r.Mode.Value) }
 
 // region returns the settings of a region that the endpoint has declared or created. whole is false
 // if only the mode is known.
-func (s *LinkEnd) region(name string) (r agreement.RegionSettings, whole bool) {
+func (s *LinkEnd) region(name string) (r cache.RegionSettings, whole bool) {
 	r, whole = s.Regions[name]
 	mode, exists := s.Modes[name]
 	if whole || !exists {
@@ -125,7 +124,7 @@ func compareRegion(name string, here, there *LinkEnd) (list []cache.SettingDiffe
 			continue
 		}
 		x.Value, y.Value = cmp.Or(a.Defaults[key.Name], x.Value), cmp.Or(b.Defaults[key.Name], y.Value)
-		if !agreement.Rule(key.Rule).IsBrokenBy(x.Value, y.Value) {
+		if !cache.AgreementRule(key.Rule).IsBrokenBy(x.Value, y.Value) {
 			continue
 		}
 		d := cache.SettingDifference{Region: name, Key: key.Name, Here: x, There: y}

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 )
@@ -156,7 +155,7 @@ func (p nodePair) whyApart(here, there *cache.EndpointProfile) string {
 	for _, a := range here.Settings {
 		b, found := settingNamed(there.Settings, a.Name)
 		isList := undiscovered && a.Name == "TcpServers" && a.Value != ""
-		if found && agreement.Rule(a.Rule) == agreement.Meet && (a.Value != b.Value || isList) {
+		if found && cache.AgreementRule(a.Rule) == cache.MustMeet && (a.Value != b.Value || isList) {
 			causes = append(causes, p.describe(a, b))
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/redis/setting"
@@ -14,18 +13,18 @@ import (
 
 // Each rule in ccf's table is applied to the value that an endpoint sends, with the released name and default.
 func TestEveryRegionRuleIsApplied(t *testing.T) {
-	end := func(r agreement.RegionSettings) *LinkEnd {
+	end := func(r cache.RegionSettings) *LinkEnd {
 		r.Mode.Value = "replicate"
-		return &LinkEnd{Receives: true, EndpointSettings: agreement.EndpointSettings{Regions: map[string]agreement.RegionSettings{"R": r}}}
+		return &LinkEnd{Receives: true, EndpointSettings: cache.EndpointSettings{Regions: map[string]cache.RegionSettings{"R": r}}}
 	}
 	set := func(value string) cache.Setting { return cache.Setting{Value: value, Where: "cache.ccf:1"} }
-	here := end(agreement.RegionSettings{MaxObjects: set("1"), MaxBytes: set("2"), Acks: set("3"), Strict: set("true"), TTL: set("5s"), Persist: set("true")})
+	here := end(cache.RegionSettings{MaxObjects: set("1"), MaxBytes: set("2"), Acks: set("3"), Strict: set("true"), TTL: set("5s"), Persist: set("true")})
 	type difference struct {
 		key, here, there string
 		harms            bool
 	}
 	var got []difference
-	for _, d := range CompareLinkEnds(here, end(agreement.RegionSettings{})) {
+	for _, d := range CompareLinkEnds(here, end(cache.RegionSettings{})) {
 		got = append(got, difference{d.Key, d.Here.Value, d.There.Value, d.Effect != ""})
 	}
 	want := []difference{{"MaxObjects", "1", "0", true}, {"MaxBytes", "2", "0", true}, {"Acks", "3", "0", true}, {"Strict", "true", "false", true},
@@ -34,21 +33,21 @@ func TestEveryRegionRuleIsApplied(t *testing.T) {
 		t.Errorf("differences = %v, want %v", got, want)
 	}
 	for _, rule := range ccf.RegionRules() {
-		if _, sent := new(agreement.RegionSettings).Get(rule.Name); !sent {
-			t.Errorf("%s has a rule, but no field in agreement.RegionSettings", rule.Name)
+		if _, sent := new(cache.RegionSettings).Get(rule.Name); !sent {
+			t.Errorf("%s has a rule, but no field in cache.RegionSettings", rule.Name)
 		}
 	}
 }
 
 // A default never conflicts with another node's default, but it is compared with a value that a line sets.
 func TestDefaultsAreComparedOnlyWithWrittenValues(t *testing.T) {
-	end := func(r agreement.RegionSettings) *LinkEnd {
+	end := func(r cache.RegionSettings) *LinkEnd {
 		r.Mode.Value = "replicate"
-		return &LinkEnd{Receives: true, EndpointSettings: agreement.EndpointSettings{Regions: map[string]agreement.RegionSettings{"R": r}}}
+		return &LinkEnd{Receives: true, EndpointSettings: cache.EndpointSettings{Regions: map[string]cache.RegionSettings{"R": r}}}
 	}
-	linked := end(agreement.RegionSettings{Defaults: map[string]string{"Acks": "linked"}})
+	linked := end(cache.RegionSettings{Defaults: map[string]string{"Acks": "linked"}})
 	for acks, differences := range map[cache.Setting]int{{}: 0, {Value: "linked", Where: "f:1"}: 0, {Value: "0", Where: "f:1"}: 1} {
-		if got := CompareLinkEnds(linked, end(agreement.RegionSettings{Acks: acks})); len(got) != differences {
+		if got := CompareLinkEnds(linked, end(cache.RegionSettings{Acks: acks})); len(got) != differences {
 			t.Errorf("the default linked and %+v differ in %+v, want %d differences", acks, got, differences)
 		}
 	}
@@ -56,7 +55,7 @@ func TestDefaultsAreComparedOnlyWithWrittenValues(t *testing.T) {
 
 // Each setting in force that has a rule leads to exactly one condition when hosts differ in it.
 func TestEveryRuleInForceHasACondition(t *testing.T) {
-	codes := map[agreement.Rule]string{agreement.Agree: configDiffers, agreement.Harmless: "config-remark"}
+	codes := map[cache.AgreementRule]string{cache.MustAgree: configDiffers, cache.MayDiffer: "config-remark"}
 	for _, row := range setting.All() {
 		if !row.IsComparedInForce(false) || row.PerDatabase() {
 			continue

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/redis/setting"
@@ -22,14 +21,14 @@ var configConditions = []*Condition{
 		Why:       "replies or access depend on which host a client connects to, or on which host is the primary",
 		Remedy:    "give all hosts the same flags and redis.conf, or set one value for the cluster (the command asks for it):\n    lateral config set {arg} -",
 		RemedyFor: remedyForDifference,
-		Find:      allOf(findConfig(agreement.Agree), compared(configDiffers)),
+		Find:      allOf(findConfig(cache.MustAgree), compared(configDiffers)),
 	},
 	{
 		Code: "config-remark", Level: OK, Topic: TopicAgreement, Headline: "Harmless difference",
 		Sentence: "{value}",
 		Why:      "clients get the same replies, although the smallest host limits the size of the data",
 		Remedy:   "give all hosts the same value, unless the difference is intended",
-		Find:     findConfig(agreement.Harmless),
+		Find:     findConfig(cache.MayDiffer),
 	},
 	{
 		Code: "config-overridden", Level: Warning, Topic: TopicAgreement, Headline: "Flag without effect", Delay: 15 * time.Minute,
@@ -103,7 +102,7 @@ func describeOverride(o cache.Override) string {
 }
 
 // findConfig returns a Finder for the settings in force that have the given rule, and break it.
-func findConfig(rule agreement.Rule) Finder {
+func findConfig(rule cache.AgreementRule) Finder {
 	return func(c *Cluster, report func(Problem)) {
 		byName := configConflicts(c.Nodes)
 		for _, name := range slices.Sorted(maps.Keys(byName)) {

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/ops/health"
 )
 
@@ -128,7 +127,7 @@ func clipText(text string) string {
 
 // AnswerPeer handles a request from another member, and returns the JSON response. asker is that
 // member's role, which determines whether it may make inquiries.
-func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) ([]byte, error) {
+func (m *Monitor) AnswerPeer(ctx context.Context, asker cache.PeerRole, data []byte) ([]byte, error) {
 	var r request
 	if err := json.Unmarshal(data, &r); err != nil {
 		return nil, fmt.Errorf("history request: %w", err)
@@ -138,7 +137,7 @@ func (m *Monitor) AnswerPeer(ctx context.Context, asker role.Role, data []byte) 
 	}
 	var a response
 	switch q := r.Query; {
-	case r.Inquiry != nil && asker <= role.Witness:
+	case r.Inquiry != nil && asker <= cache.WitnessPeer:
 		return nil, errWitness
 	case r.OnwardFrom != 0:
 		a.Onward = m.askLightPeers(ctx, r)

@@ -13,7 +13,6 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
-	"lateral/internal/base/role"
 )
 
 // A holder is a fake node with one region. It reports 100 bytes and one sampled read for each of its keys.
@@ -48,7 +47,7 @@ func (h *holder) link(name string, ask func(context.Context, []byte) ([]byte, er
 }
 
 // linkWith adds a peer that has one client, and that answers as if this node had the given role.
-func (h *holder) linkWith(name string, peer *holder, as role.Role) {
+func (h *holder) linkWith(name string, peer *holder, as cache.PeerRole) {
 	m := New(name, "1", peer)
 	m.ShareClients(func(int) any { return name })
 	h.link(name, func(ctx context.Context, request []byte) ([]byte, error) { return m.AnswerPeer(ctx, as, request) })
@@ -57,8 +56,8 @@ func (h *holder) linkWith(name string, peer *holder, as role.Role) {
 func TestMissingSharesAreNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &holder{region: "R", keys: 1, order: &cache.OrderStatus{Hosts: []cache.HostStatus{{Name: "a/s"}, {Name: "off/s"}, {Name: "witness/s", Witness: true}}}}
-		h.linkWith("b/s", &holder{region: "R", keys: 2}, role.Full)
-		h.linkWith("strict/s", &holder{region: "R", keys: 4}, role.Witness)
+		h.linkWith("b/s", &holder{region: "R", keys: 2}, cache.FullPeer)
+		h.linkWith("strict/s", &holder{region: "R", keys: 4}, cache.WitnessPeer)
 		h.link("mute/s", func(context.Context, []byte) ([]byte, error) { return []byte(`{"pulse":{"delay":1}}`), nil }) // a reply without a result
 		a, err := New("a/s", "1", h).Activity(t.Context(), "")
 		want := []string{"No data from strict/s: " + errWitness.Error(), "No data from mute/s: " + errNoResult.Error(), "No data from off/s: it is not connected"}
@@ -71,8 +70,8 @@ func TestMissingSharesAreNamed(t *testing.T) {
 func TestOtherServicesKeepTheirKeysAndClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &holder{region: "R"}
-		h.linkWith("b/s", &holder{region: "R", keys: 1}, role.Full)
-		h.linkWith("b/other", &holder{region: "Secrets", keys: 1, order: new(cache.OrderStatus)}, role.Full)
+		h.linkWith("b/s", &holder{region: "R", keys: 1}, cache.FullPeer)
+		h.linkWith("b/other", &holder{region: "Secrets", keys: 1, order: new(cache.OrderStatus)}, cache.FullPeer)
 		m := New("a/s", "1", h)
 		check := func(keys, clients int) {
 			t.Helper()
@@ -91,9 +90,9 @@ func TestOtherServicesKeepTheirKeysAndClients(t *testing.T) {
 func TestUsageComesFromAHostWithAllKeys(t *testing.T) {
 	hosts := []cache.HostStatus{{Name: "b/s", State: cache.HostCurrent, Primary: true}, {Name: "c/s", State: cache.HostCurrent}, {Name: "d/s", State: cache.HostBehind}}
 	h, copied := &holder{region: "R", keys: 1, order: &cache.OrderStatus{Hosts: hosts}}, &holder{region: "R", keys: 3}
-	h.linkWith("b/s", &holder{region: "R", keys: 2}, role.Full)
-	h.linkWith("c/s", copied, role.Full)
-	h.linkWith("d/s", &holder{region: "R", keys: 4}, role.Full)
+	h.linkWith("b/s", &holder{region: "R", keys: 2}, cache.FullPeer)
+	h.linkWith("c/s", copied, cache.FullPeer)
+	h.linkWith("d/s", &holder{region: "R", keys: 4}, cache.FullPeer)
 	m := New("a/s", "1", h)
 	check := func(want string) {
 		t.Helper()
@@ -137,7 +136,7 @@ func fuzzInquiries(t *testing.T, data []byte) {
 	h.link("b/s", func(context.Context, []byte) ([]byte, error) { return data, nil })
 	m := New("a/s", "1", h)
 	began := time.Now()
-	m.AnswerPeer(t.Context(), role.Full, data) // an error is acceptable; only the duration is checked
+	m.AnswerPeer(t.Context(), cache.FullPeer, data) // an error is acceptable; only the duration is checked
 	if took := time.Since(began); took > sampleTime {
 		t.Errorf("the answer takes %v", took)
 	}

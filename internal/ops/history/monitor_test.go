@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/ops/health"
 )
 
@@ -116,7 +115,7 @@ func TestPercentiles(t *testing.T) {
 func TestReplicasDiffer(t *testing.T) {
 	b := &fake{}
 	peer := New("b", "1", b)
-	a := linkedWith(func(data []byte) ([]byte, error) { return peer.AnswerPeer(t.Context(), role.Witness, data) })
+	a := linkedWith(func(data []byte) ([]byte, error) { return peer.AnswerPeer(t.Context(), cache.WitnessPeer, data) })
 	m := New("a", "1", a)
 	for i, step := range []struct {
 		sum              string
@@ -142,7 +141,7 @@ func FuzzExchange(f *testing.F) {
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m := New("a", "1", linkedWith(func([]byte) ([]byte, error) { return data, nil }))
 		m.store.add(epoch-5, 1, map[seriesKey]float32{{metric: metricUp}: 1})
-		if out, err := m.AnswerPeer(t.Context(), role.Witness, data); err == nil && !json.Valid(out) {
+		if out, err := m.AnswerPeer(t.Context(), cache.WitnessPeer, data); err == nil && !json.Valid(out) {
 			t.Errorf("answer %q is not valid JSON", out)
 		}
 		m.backUp(t.Context())

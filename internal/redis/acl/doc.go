@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package acl implements Redis's users and access control rules. It decides whether a request is
-// allowed, and knows nothing about connections or the cluster.
+// allowed, and knows nothing about connections. A Table holds the users that are in force on a host.
 //
 // A User is immutable: applying rules creates a new User. A user has passwords, stored only as
 // SHA-256 hashes, and one or more selectors. A request is allowed if a single selector allows its

@@ -8,13 +8,12 @@ import (
 	"math/bits"
 	"strconv"
 
-	"lateral/internal/redis/command/geo"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
 )
 
-// A geospatial index is a sorted set whose scores encode coordinates; see package geo.
+// A geospatial index is a sorted set whose scores encode coordinates; see geo_score.go.
 var geoCommands = []Command{
 	{Name: "GEOADD", Arity: -5, Flags: Write | DenyOOM | Series | Stepwise, Keys: oneKey, Run: runGeoAdd, Member: lastArgument,
 		Usage: "key [NX|XX] [CH] longitude latitude member [longitude latitude member …]", Summary: "adds or moves members of a geospatial index"},
@@ -43,10 +42,10 @@ func parseUnit(arg []byte) (float64, error) {
 	return 0, wire.Error("ERR unsupported unit provided. please use M, KM, FT, MI")
 }
 
-func parsePoint(longitude, latitude []byte) (geo.Point, error) {
+func parsePoint(longitude, latitude []byte) (geoPoint, error) {
 	x, isX := parseScore(text(longitude))
 	y, isY := parseScore(text(latitude))
-	p := geo.Point{Longitude: x, Latitude: y}
+	p := geoPoint{Longitude: x, Latitude: y}
 	switch {
 	case !isX || !isY:
 		return p, errFloat
@@ -93,17 +92,17 @@ func runGeoAdd(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 	})
 }
 
-func placeOf(set *collection.Collection, name []byte) (p geo.Point, found bool) {
+func placeOf(set *collection.Collection, name []byte) (p geoPoint, found bool) {
 	value, found := set.Get(text(name))
 	if !found {
 		return p, false
 	}
-	return geo.PointOf(collection.ParseScore(value)), true
+	return geoPointOf(collection.ParseScore(value)), true
 }
 
 // describePlaces returns the implementation of GEOPOS or GEOHASH. The first function writes the
 // reply for a member that exists, and the second writes the reply for a missing member.
-func describePlaces(write func(*wire.Writer, geo.Point), absent func(*wire.Writer)) Func {
+func describePlaces(write func(*wire.Writer, geoPoint), absent func(*wire.Writer)) Func {
 	return func(ks *keyspace.Session, w *wire.Writer, args [][]byte) error {
 		names := args[2:]
 		describe := func(set *collection.Collection) {
@@ -128,12 +127,12 @@ func describePlaces(write func(*wire.Writer, geo.Point), absent func(*wire.Write
 	}
 }
 
-func writeGeohash(w *wire.Writer, p geo.Point) {
+func writeGeohash(w *wire.Writer, p geoPoint) {
 	hash := p.Geohash()
 	w.Bytes(hash[:])
 }
 
-func writePoint(w *wire.Writer, p geo.Point) {
+func writePoint(w *wire.Writer, p geoPoint) {
 	w.Array(2)
 	writeCoordinate(w, p.Longitude)
 	writeCoordinate(w, p.Latitude)
@@ -192,7 +191,7 @@ func runGeoDist(ks *keyspace.Session, w *wire.Writer, args [][]byte) (err error)
 		from, hasFrom := placeOf(set, args[2])
 		to, hasTo := placeOf(set, args[3])
 		if hasFrom && hasTo {
-			writeDistance(w, geo.Distance(from, to)/unit)
+			writeDistance(w, geoDistance(from, to)/unit)
 		} else {
 			w.Null()
 		}

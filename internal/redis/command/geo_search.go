@@ -7,7 +7,6 @@ import (
 	"iter"
 	"slices"
 
-	"lateral/internal/redis/command/geo"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/collection"
@@ -71,7 +70,7 @@ type geoSearch struct {
 	mayStore bool
 
 	set                   *collection.Collection
-	center                geo.Point
+	center                geoPoint
 	fromMember, fromPoint bool // never both
 	byRadius, byBox       bool // never both
 	radius, width, height float64
@@ -288,19 +287,19 @@ func (s *geoSearch) eachInside(yield func(foundPlace) bool) {
 	if s.set.Len() == 0 {
 		return
 	}
-	area := geo.Circle(s.center, s.radius*s.unit)
+	area := geoCircle(s.center, s.radius*s.unit)
 	if s.byBox {
-		area = geo.Box(s.center, s.width*s.unit, s.height*s.unit)
+		area = geoBox(s.center, s.width*s.unit, s.height*s.unit)
 	}
 	// The score ranges cover more than the area, so each member in them is checked exactly.
-	for _, r := range area.AppendRanges(make([]geo.Range, 0, geo.MaxRanges)) {
+	for _, r := range area.AppendRanges(make([]geoScoreRange, 0, maxGeoRanges)) {
 		from := s.set.Search(func(m collection.Member) bool { return collection.ParseScore(m.Value) >= r.From })
 		for m := range s.set.Range(from, s.set.Len(), false) {
 			score := collection.ParseScore(m.Value)
 			if score >= r.To {
 				break
 			}
-			distance, inside := area.Contains(geo.PointOf(score))
+			distance, inside := area.Contains(geoPointOf(score))
 			if inside && !yield(foundPlace{m, distance}) {
 				return
 			}
@@ -368,7 +367,7 @@ func (s *geoSearch) write(w *wire.Writer, places []foundPlace) error {
 			w.Int(int64(score))
 		}
 		if s.withCoord {
-			writePoint(w, geo.PointOf(score))
+			writePoint(w, geoPointOf(score))
 		}
 		if err := w.CheckSize(from); err != nil {
 			return err

@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 
 	"lateral/internal/cluster/mesh/bus"
+	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/wire"
 )
 
@@ -432,7 +432,7 @@ func (s *Server) listedClients() []*client {
 }
 
 // checkUserFilters returns an error if a USER filter of CLIENT KILL refers to an unknown user.
-func checkUserFilters(known *users.Table, filters [][]byte) error {
+func checkUserFilters(known *acl.Table, filters [][]byte) error {
 	for ; len(filters) >= 2; filters = filters[2:] {
 		if wire.IsWord(filters[0], "user") && known.Named(string(filters[1])) == nil {
 			return wire.Error(fmt.Sprintf("ERR No such user '%.64s'", filters[1]))

@@ -15,7 +15,6 @@ import (
 	"lateral/internal/redis/forward/redis"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp/admin"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/wire"
 )
 
@@ -33,7 +32,7 @@ func newTable(optional ...command.Command) *command.Table {
 // Catalog returns the commands and categories that ACL rules can refer to.
 func Catalog() *acl.Catalog { return builtIn().Catalog }
 
-var builtIn = sync.OnceValue(func() users.BuiltIn { return users.NewBuiltIn(acl.NewCatalog(newTable())) })
+var builtIn = sync.OnceValue(func() acl.BuiltIn { return acl.NewBuiltIn(acl.NewCatalog(newTable())) })
 
 // connectionFlags must be set on every command whose Control comes from onClient. They keep the
 // command from running in scripts and on other hosts, where there is no client and replies go to a

@@ -11,7 +11,7 @@
 //	info     INFO
 //	restart  passing clients to the next process
 //
-// All of them share package host, which holds the configuration and the data. Package users keeps the
+// All of them share package host, which holds the configuration and the data. acl.Table keeps the
 // users in force, stats the measurements of commands, and eventloop waits for sockets.
 //
 // # Reading order

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
@@ -386,7 +386,7 @@ func TestLargeValues(t *testing.T) {
 func TestRunEndsWithItsContext(t *testing.T) {
 	s := newSite(t, 1)
 	m, _ := keyspace.ParseMap("0=Loc")
-	f, err := resp.New(resp.Config{Map: m, Open: regionstore.Opener(node.OfNode(s.nodes[0]))})
+	f, err := resp.New(resp.Config{Map: m, Open: databases.StoreOpener(node.OfNode(s.nodes[0]))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -436,7 +436,7 @@ func TestPipelinedRequestsSeeCurrentState(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := resp.Config{Map: m, Open: regionstore.Opener(node.OfNode(n))}
+		c := resp.Config{Map: m, Open: databases.StoreOpener(node.OfNode(n))}
 		locked(t)(&c)
 		f, err := resp.New(c)
 		if err != nil {

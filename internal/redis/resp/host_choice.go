@@ -6,7 +6,6 @@ import (
 	"net"
 
 	"lateral/internal/cluster/netconn"
-	"lateral/internal/redis/clustermode"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/resp/host"
 	"lateral/internal/redis/resp/info"
@@ -32,8 +31,8 @@ func runCluster(c *client, args [][]byte) error {
 		return command.Unknown(args)
 	}
 	hosts, _ := c.server.host.Hosts.Map()
-	asker := clustermode.Client{Client: topologyClient(c), Library: c.labels.libName, ReadsReplicas: c.readsReplicas}
-	return clustermode.Reply(&c.out, hosts, asker, args)
+	asker := clusterClient{Client: topologyClient(c), Library: c.labels.libName, ReadsReplicas: c.readsReplicas}
+	return replyToCluster(&c.out, hosts, asker, args)
 }
 
 func runAsking(c *client, args [][]byte) error {

@@ -18,7 +18,6 @@ import (
 	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/wire"
 )
 
@@ -32,7 +31,7 @@ const (
 // atomic fields.
 type clientAccess struct {
 	client      *client
-	login       atomic.Pointer[users.Login]     // never nil
+	login       atomic.Pointer[acl.HostLogin]   // never nil
 	blockedBy   atomic.Pointer[command.Request] // the blocking command that the client is waiting in, or nil
 	blockedIn   atomic.Int32                    // the database of blockedBy
 	editsUsers  atomic.Bool                     // set while the client stores a change of users; see closeRevoked
@@ -46,7 +45,7 @@ func (c *client) user() string { return c.access.currentUser().Name }
 
 // logInAsDefault gives the client the identity of a new connection, and returns it. It also reports whether the
 // client may run commands without a password.
-func (c *clientAccess) logInAsDefault() (l *users.Login, authenticated bool) {
+func (c *clientAccess) logInAsDefault() (l *acl.HostLogin, authenticated bool) {
 	s := c.client.server
 	l = s.host.Users.Login(acl.Default, acl.Password{})
 	if c.client.trusted {
@@ -62,7 +61,7 @@ func (s *Server) SetPasswords(p Passwords) { s.host.Users.SetPasswords(p) }
 // DefaultUser returns the default user that a Server with these logins and shared settings would
 // have. It is for a host whose Server has not started, or that runs none.
 func DefaultUser(own Logins, settings *settingstore.Store) *acl.User {
-	return users.New(own, builtIn(), settings, nil, slog.New(slog.DiscardHandler)).Named(acl.Default)
+	return acl.NewTable(own, builtIn(), settings, nil, slog.New(slog.DiscardHandler)).Named(acl.Default)
 }
 
 // DefaultUser returns the default user that is in force.
@@ -139,7 +138,7 @@ func (c *clientAccess) renewLogin(isDropped bool) {
 
 // checkLogin returns the identity for a name and a password, or the error for a rejected login. It counts wrong
 // passwords, and locks out an address that has tried too many.
-func (s *Server) checkLogin(known *users.Table, conn net.Conn, name string, password []byte) (*users.Login, error) {
+func (s *Server) checkLogin(known *acl.Table, conn net.Conn, name string, password []byte) (*acl.HostLogin, error) {
 	l := known.Login(name, sha256.Sum256(password))
 	switch {
 	case l == nil:

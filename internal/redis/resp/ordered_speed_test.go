@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/db/replication"
 	"lateral/internal/redis/resp"
 	"lateral/internal/testutil/cluster"
@@ -201,7 +201,7 @@ func TestReadDoesNotTakeTheTimeOfALongTransaction(t *testing.T) {
 	o.ConfigureServer = func(_ int, c *resp.Config) { primary = c.Replicator }
 	cluster.Run(t, o, func(c *cluster.Cluster) {
 		c.Client(1).Run("MSET k v other v")
-		store, _ := regionstore.Open(node.OfNode(c.Nodes[1].Node), "RespDB0")
+		store, _ := databases.OpenStore(node.OfNode(c.Nodes[1].Node), "RespDB0")
 		primary.CommandLock().Lock()
 		defer primary.CommandLock().Unlock()
 		store.Freeze()

@@ -7,7 +7,6 @@ import (
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp/handover"
 	"lateral/internal/redis/resp/pubsub"
-	"lateral/internal/redis/resp/users"
 )
 
 // A protocolState is the part of a connection's state that determines what a request does and how it is answered.
@@ -24,7 +23,7 @@ import (
 type protocolState struct {
 	// The client keeps each of these fields in the component that acts on it.
 	selected      keyspace.Selection
-	login         *users.Login
+	login         *acl.HostLogin
 	authenticated bool
 	resp3         bool
 

@@ -15,6 +15,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/db/settingstore"
+	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/forward"
 	"lateral/internal/redis/forward/redis"
@@ -28,7 +29,6 @@ import (
 	"lateral/internal/redis/resp/pubsub"
 	"lateral/internal/redis/resp/restart"
 	"lateral/internal/redis/resp/stats"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/setting"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/passthrough"
@@ -38,8 +38,8 @@ import (
 type (
 	Config      = host.Config
 	MemoryLimit = host.MemoryLimit
-	Logins      = users.Logins
-	Passwords   = users.Passwords
+	Logins      = acl.Logins
+	Passwords   = acl.Passwords
 	Handover    = handover.Bundle
 )
 
@@ -153,7 +153,7 @@ func New(c Config) (*Server, error) {
 	}
 	h.Keyspace, h.Scripts.Limit = s.space, s.scriptLimit
 	h.Libraries = library.NewRegistry(c.Shared, h.CheckLibraryHosts)
-	h.Users = users.New(c.Logins, builtIn(), c.Shared, c.Replicator, c.Logger)
+	h.Users = acl.NewTable(c.Logins, builtIn(), c.Shared, c.Replicator, c.Logger)
 	if c.Replicator != nil {
 		s.primary, s.longReply = redis.NewTarget(c.Replicator), make(chan struct{}, 1)
 	}

@@ -16,7 +16,7 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/ccf"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
@@ -46,7 +46,7 @@ func inHall(t *testing.T, n *lateral.Node, edit func(c *resp.Config), test func(
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := resp.Config{Map: m, Open: regionstore.Opener(node.OfNode(n))}
+	c := resp.Config{Map: m, Open: databases.StoreOpener(node.OfNode(n))}
 	edit(&c)
 	f, err := resp.New(c)
 	if err != nil {

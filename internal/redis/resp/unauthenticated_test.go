@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp"
@@ -84,7 +84,7 @@ func TestMaxClientsWithTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := newSite(t, 1).nodes[0]
-	f, err := resp.New(resp.Config{Map: m, Directives: map[string]cache.Setting{"maxclients": {Value: "1"}}, Open: regionstore.Opener(node.OfNode(n))})
+	f, err := resp.New(resp.Config{Map: m, Directives: map[string]cache.Setting{"maxclients": {Value: "1"}}, Open: databases.StoreOpener(node.OfNode(n))})
 	if err != nil {
 		t.Fatal(err)
 	}

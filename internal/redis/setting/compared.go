@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 )
 
@@ -37,11 +36,11 @@ func (s *Setting) IsComparedInForce(light bool) bool {
 
 // RuleOf returns the rule for a setting that a host reports as in force. Hosts must agree on a name without
 // a rule, which is Access or a setting of a newer release.
-func RuleOf(name string) agreement.Rule {
+func RuleOf(name string) cache.AgreementRule {
 	if row := Lookup(name); row != nil {
-		return cmp.Or(row.Hosts, agreement.Agree)
+		return cmp.Or(row.Hosts, cache.MustAgree)
 	}
-	return agreement.Agree
+	return cache.MustAgree
 }
 
 // Compared returns the settings of a host's profile, which the other hosts compare with their own. given
@@ -53,7 +52,7 @@ func RuleOf(name string) agreement.Rule {
 func Compared(given map[string]cache.Setting, takesClients bool) (list []cache.ComparedSetting) {
 	host := hostSettings(given)
 	for _, s := range table {
-		if s.Hosts != agreement.Free && host.hasInProfile(s.When, takesClients) {
+		if s.Hosts != cache.NotCompared && host.hasInProfile(s.When, takesClients) {
 			list = append(list, cache.ComparedSetting{Name: s.Name, Rule: string(s.Hosts), Setting: host.comparedValue(s)})
 		}
 	}

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 )
 
@@ -48,7 +47,7 @@ func CompareAtJoin(own *cache.Profile, peers []*cache.Profile) (adopted map[stri
 		}
 		isUnset := mine.Where == "default"
 		switch {
-		case len(places) == 0, s.Hosts == agreement.Differ && !isUnset:
+		case len(places) == 0, s.Hosts == cache.MustDiffer && !isUnset:
 		case isUnset && len(slices.Compact(values)) == 1 && s.comesWithCluster(values[0], offersFailover):
 			adopted[name] = values[0]
 		default:
@@ -107,7 +106,7 @@ func (s *Setting) comesWithCluster(value string, offersFailover bool) bool {
 	case ProtectedMode, TLSAuthClients, TLSCAFile:
 		return false
 	}
-	return s.Hosts == agreement.Agree
+	return s.Hosts == cache.MustAgree
 }
 
 func settingsOf(p *cache.Profile) hostSettings {

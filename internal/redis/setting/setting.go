@@ -13,7 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/eviction"
 )
 
@@ -46,8 +46,8 @@ type Setting struct {
 	EmptyFlagIsUnset bool
 
 	// Hosts says how the values on different hosts must relate, and When says which hosts compare them.
-	// For a setting that can change while a host runs, the defaults are agreement.Agree and InForce.
-	Hosts agreement.Rule
+	// For a setting that can change while a host runs, the defaults are cache.MustAgree and InForce.
+	Hosts cache.AgreementRule
 	When  Occasion
 	// Published means that a flag given on one host applies to all hosts. This is used for eviction
 	// settings, because all replicas must evict the same keys. Such a setting is applied by the
@@ -70,7 +70,7 @@ var table []*Setting
 func add(s Setting) *Setting {
 	s.index = len(table)
 	if s.Scope != Start {
-		s.Hosts, s.When = cmp.Or(s.Hosts, agreement.Agree), cmp.Or(s.When, InForce)
+		s.Hosts, s.When = cmp.Or(s.Hosts, cache.MustAgree), cmp.Or(s.When, InForce)
 	}
 	if s.Default != "" {
 		var err error

@@ -5,7 +5,7 @@ package setting
 import (
 	"math"
 
-	"lateral/internal/base/agreement"
+	"lateral/internal/base/cache"
 	"lateral/internal/storage/eviction"
 	"lateral/internal/transfer/archive/retention"
 )
@@ -14,7 +14,7 @@ import (
 var (
 	RequirePass = add(Setting{Name: "requirepass", Type: text("PASSWORD"), Scope: Cluster, When: AsAccess, OwnFlag: "resp-password-file", EmptyFlagIsUnset: true,
 		Help: "Password for Redis clients. It also applies to --http without a token, and to the hosts that have no password of their own."})
-	MaxClients = add(Setting{Name: "maxclients", Type: integer(1, math.MaxInt32), Default: "10000", Scope: Host, Hosts: agreement.Harmless,
+	MaxClients = add(Setting{Name: "maxclients", Type: integer(1, math.MaxInt32), Default: "10000", Scope: Host, Hosts: cache.MayDiffer,
 		Help: "Maximum number of clients on this host. It is lowered to what the open-file limit and maxmemory allow."})
 	Timeout = add(Setting{Name: "timeout", Type: integer(0, math.MaxInt32), Default: "0", Scope: Cluster, NoVariable: true,
 		Help: "Seconds after which an idle client is disconnected; 0 means never."})
@@ -22,7 +22,7 @@ var (
 		Help: "Disconnect a client that has this much unread output. For each class, give a hard limit, a soft limit, and the seconds for which the soft limit may be exceeded."})
 	Notify = add(Setting{Name: "notify-keyspace-events", Type: classes, Scope: Cluster,
 		Help: "Classes of keyspace notifications, such as Egx."})
-	TrackedKeys = add(Setting{Name: "tracking-table-max-keys", Type: integer(1, MaxTrackedKeys), Default: "1000000", Scope: Cluster, Hosts: agreement.Harmless,
+	TrackedKeys = add(Setting{Name: "tracking-table-max-keys", Type: integer(1, MaxTrackedKeys), Default: "1000000", Scope: Cluster, Hosts: cache.MayDiffer,
 		Help: "Maximum number of keys that are tracked for client-side caching."})
 	BusyThreshold = add(Setting{Name: "busy-reply-threshold", Alias: "lua-time-limit", Type: integer(0, math.MaxInt64), Default: "5000", Scope: Cluster,
 		Help: "Milliseconds that a script may run before other clients get the error BUSY."})
@@ -35,7 +35,7 @@ const MaxTrackedKeys = 1_000_000
 
 // Memory and eviction.
 var (
-	MaxMemory = add(Setting{Name: "maxmemory", Type: size, Scope: Host, Hosts: agreement.Harmless, When: InForceUnlessLight,
+	MaxMemory = add(Setting{Name: "maxmemory", Type: size, Scope: Host, Hosts: cache.MayDiffer, When: InForceUnlessLight,
 		Help: "Memory limit of the process."})
 	_ = add(Setting{Name: eviction.PolicyName, Type: ofEviction(eviction.PolicyName, "POLICY"), Default: eviction.Defaults[eviction.PolicyName], Scope: Cluster, Published: true, When: InForceUnlessLight,
 		Help: "Which keys are evicted when memory is full."})
@@ -63,29 +63,29 @@ var (
 		Help: "With always, a write is synced to disk before it is acknowledged. With everysec or no, writes are faster, but a power failure can lose the last second."})
 	DatabaseFsync = add(Setting{Name: databaseFsync + anyDatabase, Type: databaseSyncMode, Scope: Cluster,
 		Help: "When the writes of database N are synced to disk. Default: the value of appendfsync."})
-	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Hosts: agreement.Harmless, EmptyFlagIsUnset: true,
+	BackupEvery = add(Setting{Name: retention.BackupsName, Type: validatedBy("TIME", retention.ParseBackups), Default: retention.Off, Scope: Cluster, Hosts: cache.MayDiffer, EmptyFlagIsUnset: true,
 		Help: "Interval of regular backups, such as 6h. The last 7 are kept; 1d,keep=30 keeps 30."})
 	BackupDir = add(Setting{Name: "backup-dir", Type: directory, Scope: Start,
 		Help: "An existing directory for backups, which hosts may share. Default: inside --dir."})
-	KeepFlushed = add(Setting{Name: retention.FlushedName, Type: validatedBy("TIME", retention.ParseFlushed), Default: retention.DefaultFlushed, Scope: Cluster, Hosts: agreement.Harmless, EmptyFlagIsUnset: true,
+	KeepFlushed = add(Setting{Name: retention.FlushedName, Type: validatedBy("TIME", retention.ParseFlushed), Default: retention.DefaultFlushed, Scope: Cluster, Hosts: cache.MayDiffer, EmptyFlagIsUnset: true,
 		Help: "How long lateral restore can undo a flush, such as 24h, 24h,max=2gb or off."})
 	AppendOnly = add(Setting{Name: "appendonly", Type: yesOrNo, Scope: Start,
 		Help: `With yes, the data is kept on disk. To keep nothing on disk, use --save "", because no alone does not turn persistence off.`})
 	Dir = add(Setting{Name: "dir", Type: text("DIR"), Scope: Start, EmptyFlagIsUnset: true,
 		Help: "Directory for the data. Default: $STATE_DIRECTORY, else an explicit --runtime-dir on a disk, else ~/.local/state/lateral."})
-	Databases = add(Setting{Name: "databases", Type: integer(1, math.MaxInt32), Default: "16", Scope: Start, Hosts: agreement.Agree, When: InForce,
+	Databases = add(Setting{Name: "databases", Type: integer(1, math.MaxInt32), Default: "16", Scope: Start, Hosts: cache.MustAgree, When: InForce,
 		Help: "Number of databases."})
 )
 
 // Logs.
 var (
-	SlowMicros = add(Setting{Name: "slowlog-log-slower-than", Type: integer(-1, math.MaxInt64), Default: "10000", Scope: Cluster, Hosts: agreement.Harmless,
+	SlowMicros = add(Setting{Name: "slowlog-log-slower-than", Type: integer(-1, math.MaxInt64), Default: "10000", Scope: Cluster, Hosts: cache.MayDiffer,
 		Help: "Add commands that take at least this many microseconds to the slow log; -1 turns the slow log off."})
-	SlowLength = add(Setting{Name: "slowlog-max-len", Type: integer(0, math.MaxInt64), Default: "128", Scope: Cluster, Hosts: agreement.Harmless,
+	SlowLength = add(Setting{Name: "slowlog-max-len", Type: integer(0, math.MaxInt64), Default: "128", Scope: Cluster, Hosts: cache.MayDiffer,
 		Help: "Maximum number of entries in the slow log."})
-	SpikeMillis = add(Setting{Name: "latency-monitor-threshold", Type: integer(0, math.MaxInt64), Default: "0", Scope: Cluster, Hosts: agreement.Harmless,
+	SpikeMillis = add(Setting{Name: "latency-monitor-threshold", Type: integer(0, math.MaxInt64), Default: "0", Scope: Cluster, Hosts: cache.MayDiffer,
 		Help: "Record events that take at least this many milliseconds for LATENCY; 0 turns the monitor off."})
-	DenialsLength = add(Setting{Name: "acllog-max-len", Type: integer(0, math.MaxInt64), Default: "128", Scope: Cluster, Hosts: agreement.Harmless,
+	DenialsLength = add(Setting{Name: "acllog-max-len", Type: integer(0, math.MaxInt64), Default: "128", Scope: Cluster, Hosts: cache.MayDiffer,
 		Help: "Maximum number of entries in ACL LOG."})
 	LogLevel = add(Setting{Name: "loglevel", Type: oneOf("debug verbose notice warning nothing info warn error"), Scope: Start, OwnFlag: "log-level",
 		Help: "The same as --log-level, but also accepts Redis's level names."})
@@ -97,11 +97,11 @@ var (
 
 // Listeners.
 var (
-	Port = add(Setting{Name: "port", Type: port, Default: "6379", Scope: Start, Hosts: agreement.AllOrNone, When: WithFailover, OwnFlag: "resp", EmptyFlagIsUnset: true,
+	Port = add(Setting{Name: "port", Type: port, Default: "6379", Scope: Start, Hosts: cache.AllOrNone, When: WithFailover, OwnFlag: "resp", EmptyFlagIsUnset: true,
 		Help: "Port for Redis clients; 0 turns TCP off."})
 	Bind = add(Setting{Name: "bind", Type: addresses, Scope: Start, OwnFlag: "resp", EmptyFlagIsUnset: true,
 		Help: "Addresses to listen on. * means all IPv4 addresses, ::* all IPv6 addresses, and -ADDR is skipped if the host lacks it. Clients on other machines need a password. Default: 127.0.0.1, or all addresses with --requirepass or --protected-mode no."})
-	ProtectedMode = add(Setting{Name: "protected-mode", Type: yesOrNo, Default: "yes", Scope: Start, Hosts: agreement.Agree, When: InForce,
+	ProtectedMode = add(Setting{Name: "protected-mode", Type: yesOrNo, Default: "yes", Scope: Start, Hosts: cache.MustAgree, When: InForce,
 		Help: "With no, clients on other machines are served even without a password."})
 	UsersFile = add(Setting{Name: "aclfile", Type: file, Scope: Start,
 		Help: "A file with ACL users, in Redis's format."})
@@ -111,17 +111,17 @@ var (
 		Help: "Permissions of the unix sockets for Redis clients, in octal. Default: 600."})
 	SocketGroup = add(Setting{Name: "unixsocketgroup", Type: text("GROUP"), Scope: Start, EmptyFlagIsUnset: true,
 		Help: "Group that owns the unix sockets for Redis clients. The service's user must be a member."})
-	TLSPort = add(Setting{Name: "tls-port", Type: port, Default: "0", Scope: Start, Hosts: agreement.AllOrNone, When: WithFailover,
+	TLSPort = add(Setting{Name: "tls-port", Type: port, Default: "0", Scope: Start, Hosts: cache.AllOrNone, When: WithFailover,
 		Help: "Port for Redis clients with TLS; 0 turns TLS off."})
 	TLSCertFile = add(Setting{Name: "tls-cert-file", Type: file, Scope: Start,
 		Help: "Server certificate (PEM) for --tls-port."})
 	TLSKeyFile = add(Setting{Name: "tls-key-file", Type: file, Scope: Start,
 		Help: "Private key for --tls-cert-file. Other users must not be able to read the file."})
-	TLSCAFile = add(Setting{Name: "tls-ca-cert-file", Type: file, Scope: Start, Hosts: agreement.Agree, When: AsAuthorities,
+	TLSCAFile = add(Setting{Name: "tls-ca-cert-file", Type: file, Scope: Start, Hosts: cache.MustAgree, When: AsAuthorities,
 		Help: "CA certificates (PEM) for verifying client certificates."})
 	TLSCADir = add(Setting{Name: "tls-ca-cert-dir", Type: directory, Scope: Start,
 		Help: "A directory of CA certificates for verifying client certificates."})
-	TLSAuthClients = add(Setting{Name: "tls-auth-clients", Type: oneOf("yes no optional"), Default: "yes", Scope: Start, Hosts: agreement.Agree, When: WithTLSFailover,
+	TLSAuthClients = add(Setting{Name: "tls-auth-clients", Type: oneOf("yes no optional"), Default: "yes", Scope: Start, Hosts: cache.MustAgree, When: WithTLSFailover,
 		Help: "Whether TLS clients must present a certificate."})
 	TLSProtocols = add(Setting{Name: "tls-protocols", Type: text("VERSIONS"), Scope: Start,
 		Help: "Allowed TLS versions. With only TLSv1.3, clients that use TLS 1.2 are refused."})
@@ -129,15 +129,15 @@ var (
 
 // Failover of Sentinel and Cluster clients.
 var (
-	SentinelPort = add(Setting{Name: "sentinel-port", Type: port, Default: "0", Scope: Start, Hosts: agreement.AllOrNone,
+	SentinelPort = add(Setting{Name: "sentinel-port", Type: port, Default: "0", Scope: Start, Hosts: cache.AllOrNone,
 		Help: "Port for Sentinel clients, usually 26379, on the addresses of --bind; 0 turns it off."})
-	SentinelMasterName = add(Setting{Name: "sentinel-master-name", Type: masterNames, Default: "mymaster", Scope: Start, Hosts: agreement.Agree, When: WithSentinel,
+	SentinelMasterName = add(Setting{Name: "sentinel-master-name", Type: masterNames, Default: "mymaster", Scope: Start, Hosts: cache.MustAgree, When: WithSentinel,
 		Help: "Master names, separated by spaces or commas, for clients that pick theirs from a list, such as redis-py. Other clients may use any name."})
-	ClusterClientPort = add(Setting{Name: "cluster-client-port", Type: port, Default: "0", Scope: Start, Hosts: agreement.AllOrNone,
+	ClusterClientPort = add(Setting{Name: "cluster-client-port", Type: port, Default: "0", Scope: Start, Hosts: cache.AllOrNone,
 		Help: "Port for Cluster clients, usually 7379, on the addresses of --bind; 0 turns it off."})
-	ClusterEnabled = add(Setting{Name: "cluster-enabled", Type: yesOrNo, Default: "no", Scope: Start, Hosts: agreement.Agree,
+	ClusterEnabled = add(Setting{Name: "cluster-enabled", Type: yesOrNo, Default: "no", Scope: Start, Hosts: cache.MustAgree,
 		Help: "With yes, the ordinary ports serve Cluster clients too. Some other clients then mistake Lateral for a cluster, so prefer --cluster-client-port."})
-	AnnounceIP = add(Setting{Name: "announce-ip", Alias: "cluster-announce-ip", Type: hostOrIP, Scope: Start, Hosts: agreement.Differ, When: WithFailover,
+	AnnounceIP = add(Setting{Name: "announce-ip", Alias: "cluster-announce-ip", Type: hostOrIP, Scope: Start, Hosts: cache.MustDiffer, When: WithFailover,
 		Help: "IP address or DNS name at which Sentinel and Cluster clients reach this host. Default: the address of --bind, or else the address that the other hosts use."})
 	AnnounceCheck = add(Setting{Name: "announce-check", Type: yesOrNo, Default: "yes", Scope: Start,
 		Help: "With no, this host neither tries the announced ports of the other hosts, nor is tried by them. Use it if only clients can reach those ports."})

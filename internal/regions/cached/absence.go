@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/cluster/clock"
 	"lateral/internal/cluster/mesh"
+	"lateral/internal/cluster/nodeenv"
 )
 
 // An Absence is a period during which the other members considered this node dead, and so kept no
@@ -31,7 +31,7 @@ func (m *Region) dropForgotten(forgot uint64) {
 	if was == nil {
 		return
 	}
-	remembered := forgot+cache.StampAt(clock.MaxDifference.Milliseconds(), 0).Time <= was.Heard
+	remembered := forgot+cache.StampAt(nodeenv.MaxClockDifference.Milliseconds(), 0).Time <= was.Heard
 	if remembered && time.Since(was.Ended) < absenceCheckWindow {
 		return
 	}

@@ -14,7 +14,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
-	"lateral/internal/cluster/clock"
 	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/disk"
@@ -137,7 +136,7 @@ func (e *Peers) hasPeers() bool {
 // of the newest purged tombstone.
 func (m *Region) dropRestoredIfStale(d *Disk, forgot uint64) {
 	life := d.restoredRun.Load()
-	if life == nil || forgot == 0 || forgot+cache.StampAt(clock.MaxDifference.Milliseconds(), 0).Time <= life.Until {
+	if life == nil || forgot == 0 || forgot+cache.StampAt(nodeenv.MaxClockDifference.Milliseconds(), 0).Time <= life.Until {
 		return
 	}
 	d.restoredRun.Store(nil)

@@ -13,7 +13,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
-	"lateral/internal/cluster/clock"
 	"lateral/internal/cluster/nodeenv"
 	"lateral/internal/regions/region"
 	"lateral/internal/storage/remote"
@@ -154,11 +153,11 @@ func (m *Region) sendsLoadsToTiers() bool {
 }
 
 // loadStamp returns the stamp for a value that is about to be loaded. It is backdated by
-// clock.MaxDifference, so that any later removal wins, even from a node whose clock is that far
+// nodeenv.MaxClockDifference, so that any later removal wins, even from a node whose clock is that far
 // behind. Its node ID belongs to no real node, so it cannot equal the stamp of a write.
 func loadStamp(n *nodeenv.Process) cache.Stamp {
 	s := n.Clock.Next(n.Now())
-	s.Time -= cache.StampAt(clock.MaxDifference.Milliseconds(), 0).Time
+	s.Time -= cache.StampAt(nodeenv.MaxClockDifference.Milliseconds(), 0).Time
 	s.Node &^= 1 // Real node IDs are odd.
 	return s
 }

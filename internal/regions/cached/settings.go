@@ -12,7 +12,6 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"lateral/internal/base/agreement"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/base/coherence"
@@ -21,9 +20,9 @@ import (
 
 // Settings returns the region settings that this endpoint sends to its peers, so that they can
 // detect mismatches.
-func (e *Peers) Settings() *agreement.EndpointSettings {
+func (e *Peers) Settings() *cache.EndpointSettings {
 	c := e.Net.Process.CCF
-	s := &agreement.EndpointSettings{Regions: map[string]agreement.RegionSettings{}, Databases: map[string]cache.Setting{}, Light: e.Net.Config.Light}
+	s := &cache.EndpointSettings{Regions: map[string]cache.RegionSettings{}, Databases: map[string]cache.Setting{}, Light: e.Net.Config.Light}
 	for _, r := range slices.Concat([]ccf.Region{c.Default}, c.Regions, c.OnDemand) {
 		mode := e.modeOf(&r)
 		if mode != "" && !isExtraDatabase(r.Name) {
@@ -90,11 +89,11 @@ func (e *Peers) modeOf(r *ccf.Region) coherence.Mode {
 
 // regionSettings returns the settings of one region that peers compare, each with the place where
 // it is configured.
-func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode, isDatabase bool) agreement.RegionSettings {
+func regionSettings(c *ccf.Config, r *ccf.Region, mode coherence.Mode, isDatabase bool) cache.RegionSettings {
 	setting := func(value any, attributes ...string) cache.Setting {
 		return cache.Setting{Value: fmt.Sprint(value), Where: position(c, r, attributes...).String()}
 	}
-	s := agreement.RegionSettings{Mode: setting(mode, "Mode", "IsLateral"), MaxObjects: setting(r.MaxObjects, "MaxObjects"), Witness: r.Witness,
+	s := cache.RegionSettings{Mode: setting(mode, "Mode", "IsLateral"), MaxObjects: setting(r.MaxObjects, "MaxObjects"), Witness: r.Witness,
 		Defaults: map[string]string{}}
 	if r.MaxObjects < 0 && !isDatabase && position(c, r, "MaxObjects") == (ccf.Pos{}) {
 		s.Defaults["MaxObjects"], s.MaxObjects.Value = s.MaxObjects.Value, strconv.Itoa(ccf.ModeMaxObjects)

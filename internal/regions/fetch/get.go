@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/regions/supervisor"
@@ -57,10 +56,10 @@ func New(m *mesh.Mesh, s *supervisor.Supervisor, c Config) *Fetcher {
 		timeout: cmp.Or(c.Timeout, time.Second), unmerged: c.Unmerged, requests: mesh.NewRequests[getReply](m)}
 	f.touches.wake = make(chan struct{}, 1)
 	m.Handle(
-		mesh.Frame{Type: frameGet, Name: "get", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: f.receiveGet},
-		mesh.Frame{Type: frameReply, Name: "reply", Needs: role.Any, Limit: mesh.MaxDataFrame, Receive: f.receiveReply},
-		mesh.Frame{Type: frameTouches, Name: "touches", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: f.receiveTouches},
-		mesh.Frame{Type: frameUses, Name: "uses", Needs: role.Full, Limit: maxUsesFrame, Receive: f.receiveUses},
+		mesh.Frame{Type: frameGet, Name: "get", Needs: cache.AnyPeer, Limit: mesh.MaxKeyFrame, Receive: f.receiveGet},
+		mesh.Frame{Type: frameReply, Name: "reply", Needs: cache.AnyPeer, Limit: mesh.MaxDataFrame, Receive: f.receiveReply},
+		mesh.Frame{Type: frameTouches, Name: "touches", Needs: cache.AnyPeer, Limit: mesh.MaxKeyFrame, Receive: f.receiveTouches},
+		mesh.Frame{Type: frameUses, Name: "uses", Needs: cache.FullPeer, Limit: maxUsesFrame, Receive: f.receiveUses},
 	)
 	m.AddTask(f.publishTouches)
 	m.On.Status.Add(f.touches.export)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -51,11 +50,11 @@ func New(m *mesh.Mesh, length time.Duration) *Leases {
 	})
 	s.linkOf = of
 	m.Handle(
-		mesh.Frame{Type: frameAsk, Name: "ask", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveAsk)},
-		mesh.Frame{Type: frameLease, Name: "lease", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveLease)},
-		mesh.Frame{Type: frameHold, Name: "hold", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*leaseLink).receiveHold)},
-		mesh.Frame{Type: frameHeld, Name: "held", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveHeld)},
-		mesh.Frame{Type: frameRelease, Name: "release", Needs: role.Any, Receive: mesh.With(of, (*leaseLink).receiveRelease)},
+		mesh.Frame{Type: frameAsk, Name: "ask", Needs: cache.AnyPeer, Receive: mesh.With(of, (*leaseLink).receiveAsk)},
+		mesh.Frame{Type: frameLease, Name: "lease", Needs: cache.AnyPeer, Receive: mesh.With(of, (*leaseLink).receiveLease)},
+		mesh.Frame{Type: frameHold, Name: "hold", Needs: cache.AnyPeer, Limit: mesh.MaxKeyFrame, Receive: mesh.With(of, (*leaseLink).receiveHold)},
+		mesh.Frame{Type: frameHeld, Name: "held", Needs: cache.AnyPeer, Receive: mesh.With(of, (*leaseLink).receiveHeld)},
+		mesh.Frame{Type: frameRelease, Name: "release", Needs: cache.AnyPeer, Receive: mesh.With(of, (*leaseLink).receiveRelease)},
 	)
 	// Leases and holds are tied to links, so follow the life cycle of each link.
 	m.On.Adopted.Add(func(l *mesh.Link) { s.setLink(l.Member().ID(), of(l), false) })

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/mesh"
 )
@@ -36,8 +35,8 @@ type Voters struct {
 func NewVoters(m *mesh.Mesh, excluded func(*mesh.Member) bool) *Voters {
 	v := &Voters{mesh: m, excluded: excluded, memberList: m.MemberList(), receives: m.Config().Receive, requests: mesh.NewRequests[Vote](m)}
 	m.Handle(
-		mesh.Frame{Type: frameTake, Name: "take", Needs: role.Any, Limit: mesh.MaxKeyFrame, Receive: v.receiveBallot},
-		mesh.Frame{Type: frameVote, Name: "vote", Needs: role.Any, Receive: v.receiveVote},
+		mesh.Frame{Type: frameTake, Name: "take", Needs: cache.AnyPeer, Limit: mesh.MaxKeyFrame, Receive: v.receiveBallot},
+		mesh.Frame{Type: frameVote, Name: "vote", Needs: cache.AnyPeer, Receive: v.receiveVote},
 	)
 	return v
 }

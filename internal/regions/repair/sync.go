@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
@@ -63,22 +62,22 @@ const (
 func (rp *Repairer) frames() []mesh.Frame {
 	queue := mesh.With(rp.linkOf, (*link).queueSync)
 	return []mesh.Frame{
-		{Type: frameRoot, Name: "root", Needs: role.Any, Receive: queue},
-		{Type: frameSame, Name: "same", Needs: role.Any, Receive: queue},
-		{Type: frameCells, Name: "cells", Needs: role.Any, Limit: mesh.MaxSketchFrame, Receive: queue},
-		{Type: frameOn, Name: "on", Needs: role.Any, Receive: queue},
-		{Type: frameKeys, Name: "keys", Needs: role.Any, Limit: mesh.MaxListFrame, Receive: queue},
-		{Type: frameWant, Name: "want", Needs: role.Any, Limit: mesh.MaxListFrame, Receive: queue},
-		{Type: frameNext, Name: "next", Needs: role.Any, Receive: queue},
-		{Type: frameWhich, Name: "which", Needs: role.Any, Limit: mesh.MaxSketchFrame, Receive: queue},
-		{Type: frameRound, Name: "round", Needs: role.Any, Receive: queue},
-		{Type: frameEnd, Name: "end", Needs: role.Any, Receive: queue},
-		{Type: frameEnded, Name: "ended", Needs: role.Any, Receive: queue},
-		{Type: frameFill, Name: "fill", Needs: role.Any, Receive: queue},
-		{Type: frameShare, Name: "share", Needs: role.Any, Receive: queue},
-		{Type: frameLater, Name: "later", Needs: role.Any, Receive: queue},
-		{Type: frameElements, Name: "elements", Needs: role.Any, Limit: mesh.MaxDataFrame, Receive: mesh.With(rp.linkOf, (*link).receiveElements)},
-		{Type: frameCoverage, Name: "coverage", Needs: role.Any, Receive: mesh.With(rp.linkOf, (*link).receiveCoverage)},
+		{Type: frameRoot, Name: "root", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameSame, Name: "same", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameCells, Name: "cells", Needs: cache.AnyPeer, Limit: mesh.MaxSketchFrame, Receive: queue},
+		{Type: frameOn, Name: "on", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameKeys, Name: "keys", Needs: cache.AnyPeer, Limit: mesh.MaxListFrame, Receive: queue},
+		{Type: frameWant, Name: "want", Needs: cache.AnyPeer, Limit: mesh.MaxListFrame, Receive: queue},
+		{Type: frameNext, Name: "next", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameWhich, Name: "which", Needs: cache.AnyPeer, Limit: mesh.MaxSketchFrame, Receive: queue},
+		{Type: frameRound, Name: "round", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameEnd, Name: "end", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameEnded, Name: "ended", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameFill, Name: "fill", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameShare, Name: "share", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameLater, Name: "later", Needs: cache.AnyPeer, Receive: queue},
+		{Type: frameElements, Name: "elements", Needs: cache.AnyPeer, Limit: mesh.MaxDataFrame, Receive: mesh.With(rp.linkOf, (*link).receiveElements)},
+		{Type: frameCoverage, Name: "coverage", Needs: cache.AnyPeer, Receive: mesh.With(rp.linkOf, (*link).receiveCoverage)},
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/cluster/mesh"
 )
@@ -95,8 +95,8 @@ func New(m *mesh.Mesh, c Config) *Supervisor {
 	s.peerOf = mesh.PerMember(m, func(member *mesh.Member) *peer { return &peer{s: s, member: member} })
 	s.linkOf = mesh.PerLink(m, func(l *mesh.Link) *link { return &link{Link: l, s: s, peer: s.peerOf(l.Member())} })
 	m.Handle(
-		mesh.Frame{Type: frameLoaded, Name: "loaded", Needs: role.Any, Limit: maxLoadedFrame, Receive: mesh.With(s.linkOf, (*link).handleLoaded)},
-		mesh.Frame{Type: frameHealth, Name: "health", Needs: role.Any, Receive: mesh.With(s.linkOf, (*link).handleHealth)},
+		mesh.Frame{Type: frameLoaded, Name: "loaded", Needs: cache.AnyPeer, Limit: maxLoadedFrame, Receive: mesh.With(s.linkOf, (*link).handleLoaded)},
+		mesh.Frame{Type: frameHealth, Name: "health", Needs: cache.AnyPeer, Receive: mesh.With(s.linkOf, (*link).handleHealth)},
 	)
 	m.On.Urgent.Add(func(w *mesh.Writer, buf []byte) []byte { return s.linkOf(w.Link()).appendHealth(buf) })
 	m.On.LinkUp.Add(func(l *mesh.Link) { s.linkOf(l).healthDue.Store(true) })

@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/bbolt"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 )
 
@@ -72,11 +71,11 @@ func (d *Disk) compact(ctx context.Context) {
 	default:
 		d.c.Log.Warn("disk: compaction failed", "region", d.c.Region, "file", s.path, "error", err)
 	}
-	reclaim.Remove(d.file(compactSuffix))
+	vfs.RemoveGradually(d.file(compactSuffix))
 }
 
 func (d *Disk) compactInto(ctx context.Context, s *boltStore, path string, cleared int) error {
-	if err := ignoreMissing(reclaim.Remove(path)); err != nil {
+	if err := ignoreMissing(vfs.RemoveGradually(path)); err != nil {
 		return err
 	}
 	to, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType, NoSync: true, NoGrowSync: s.unsynced})
@@ -172,7 +171,7 @@ func (d *Disk) swap(s *boltStore, path string) error {
 		return errBusy
 	}
 	s.close()
-	err := reclaim.Rename(path, s.path)
+	err := vfs.RenameGradually(path, s.path)
 	// Sync the rename. Otherwise a power loss could bring back the old file, which lacks later
 	// acknowledged writes.
 	if err == nil && !s.unsynced {

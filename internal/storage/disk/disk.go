@@ -19,7 +19,7 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/collection"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 )
 
 // Config configures a Disk.
@@ -165,7 +165,7 @@ func (d *Disk) open(wipe, aside bool) error {
 		wipe = true
 	}
 	if err == nil {
-		reclaim.Remove(d.file(compactSuffix)) // left over if a process was killed during compaction
+		vfs.RemoveGradually(d.file(compactSuffix)) // left over if a process was killed during compaction
 	}
 	// Detect files that were copied or restored from a backup, and so may lack later removals.
 	if err == nil && !wipe && s.live+s.dead > 0 && (d.last.copied || !d.last.matchesRun(s.runID)) {
@@ -221,10 +221,10 @@ func (d *Disk) setAside(s *boltStore) (*boltStore, *storeIndex, error) {
 	d.count.unproven++
 	d.c.Log.Warn("disk: previous contents not used, as peers may have removed elements since",
 		"region", d.c.Region, "file", d.file(unproven), "elements", s.live)
-	err := reclaim.Rename(d.file(""), d.file(unproven))
+	err := vfs.RenameGradually(d.file(""), d.file(unproven))
 	s.close()
 	if err != nil { // some systems cannot rename an open file
-		err = reclaim.Rename(d.file(""), d.file(unproven))
+		err = vfs.RenameGradually(d.file(""), d.file(unproven))
 	}
 	if err != nil {
 		return nil, nil, err
@@ -238,9 +238,9 @@ func (d *Disk) quarantine(cause error) {
 	d.count.corrupt++
 	d.fault = faultOf(cause)
 	d.mu.Unlock()
-	err := reclaim.Rename(d.file(""), d.file(badSuffix))
+	err := vfs.RenameGradually(d.file(""), d.file(badSuffix))
 	if err != nil {
-		err = reclaim.Remove(d.file(""))
+		err = vfs.RemoveGradually(d.file(""))
 	}
 	d.c.Log.Error("disk: corrupt file quarantined", "region", d.c.Region,
 		"file", d.file(badSuffix), "error", errors.Join(cause, err))

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 )
 
 const (
@@ -78,7 +78,7 @@ func (d *Disk) Abandon() {
 	}
 	// The file system may be hanging, so limit the wait for the rename.
 	renamed := make(chan error, 1)
-	go func() { renamed <- reclaim.Rename(d.file(""), d.file(unproven)) }()
+	go func() { renamed <- vfs.RenameGradually(d.file(""), d.file(unproven)) }()
 	err := os.ErrDeadlineExceeded
 	select {
 	case err = <-renamed:

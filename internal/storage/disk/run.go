@@ -13,7 +13,6 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 )
 
@@ -100,10 +99,10 @@ func (d *Disk) write() {
 // discardStore deletes a store that cannot be written. The file misses later removals, so the next
 // start must not find it and bring those keys back.
 func (d *Disk) discardStore(err error) {
-	rerr := ignoreMissing(reclaim.Remove(d.file(""))) // remove the file while its lock is still held
+	rerr := ignoreMissing(vfs.RemoveGradually(d.file(""))) // remove the file while its lock is still held
 	d.fail(err)
 	if rerr != nil { // some systems cannot delete an open file
-		rerr = ignoreMissing(reclaim.Remove(d.file("")))
+		rerr = ignoreMissing(vfs.RemoveGradually(d.file("")))
 	}
 	if rerr == nil && !d.c.unsynced {
 		rerr = vfs.OS{}.SyncDir(d.c.Dir)

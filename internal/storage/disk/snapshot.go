@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 )
 
 // A Snapshot holds the contents of a Disk at one moment. It starts as a read transaction on the
@@ -172,7 +172,7 @@ func (m *Snapshot) endTransaction() {
 func (m *Snapshot) Close() {
 	m.endTransaction()
 	if m.file != nil {
-		reclaim.Close(m.file)
+		vfs.CloseGradually(m.file)
 		os.Remove(m.file.Name())
 	}
 }

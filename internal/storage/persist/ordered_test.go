@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"lateral/internal/storage/changelog"
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/testutil/lab"
 	"lateral/internal/testutil/memfs"
@@ -328,7 +327,7 @@ func TestLargeTailIsRemovedWhenIdle(t *testing.T) {
 		g.WriteOut()
 		// Pretend that a burst has made the file large, which is cheaper than writing that much.
 		g.tail.mu.Lock()
-		g.tail.files[0].length = reclaim.Large + 1
+		g.tail.files[0].length = vfs.LargeFileSize + 1
 		g.tail.mu.Unlock()
 		time.Sleep(3 * writeEvery)
 		if path, size := g.file(".tail"); path != "" {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/store"
+	"lateral/internal/storage/vfs"
 )
 
 const (
@@ -218,7 +218,7 @@ func (t *tail) append(x *tailExcerpt) (err error) {
 	}
 	if f.file == nil {
 		// createFile would truncate a large file that the previous process has left, all at once.
-		if f.length > reclaim.Large {
+		if f.length > vfs.LargeFileSize {
 			t.store.c.FS.Remove(t.path(t.current))
 		}
 		f.file, err = createFile(t.store.c.FS, t.path(t.current), followsBreak)
@@ -254,7 +254,7 @@ func (t *tail) shrink() {
 		switch f := &t.files[i]; { // errors are ignored, because they only waste space
 		case f.length <= tailKept:
 		// Truncating a large file would stall the disk, whereas a removed file is freed gradually.
-		case f.file != nil && f.length > reclaim.Large:
+		case f.file != nil && f.length > vfs.LargeFileSize:
 			f.Close()
 			t.store.c.FS.Remove(t.path(i))
 			f.file, f.length = nil, 0

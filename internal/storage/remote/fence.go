@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"lateral/internal/storage/remote/epochs"
+	"lateral/internal/storage/remote/masters"
 )
 
 // A masterFence keeps valkey-go's Cluster client away from masters that have been replaced, but do
@@ -25,7 +25,7 @@ func (f *masterFence) blocks(addr string) bool {
 
 // update fences off each previous or reported master that is not a current master. A server is
 // released when it stops claiming slots, becomes a master again, or is removed from the Cluster.
-func (f *masterFence) update(previous, current epochs.Claims, reports []epochs.Report) {
+func (f *masterFence) update(previous, current masters.Claims, reports []masters.ClaimsReport) {
 	candidates, harmless := map[string]string{}, current.Addrs()
 	for addr, id := range f.deposed.Range {
 		candidates[addr.(string)] = id.(string)
@@ -44,12 +44,12 @@ func (f *masterFence) update(previous, current epochs.Claims, reports []epochs.R
 		}
 	}
 	for addr, id := range candidates {
-		isMember := slices.ContainsFunc(reports, func(r epochs.Report) bool {
+		isMember := slices.ContainsFunc(reports, func(r masters.ClaimsReport) bool {
 			_, listed := r.Epochs[id]
 			return listed
 		})
 		// A current master may have several addresses.
-		isCurrent := slices.ContainsFunc(current, func(c epochs.Claim) bool { return c.Node == id })
+		isCurrent := slices.ContainsFunc(current, func(c masters.Claim) bool { return c.Node == id })
 		if isMember && !isCurrent && !slices.Contains(harmless, addr) {
 			f.deposed.Store(addr, id)
 		} else {

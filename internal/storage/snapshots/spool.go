@@ -16,8 +16,8 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/changelog"
 	"lateral/internal/storage/collection"
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/store"
+	"lateral/internal/storage/vfs"
 )
 
 // A Spool is a store.Sink that receives the elements of a snapshot and keeps them in a temporary
@@ -233,7 +233,7 @@ func eachRecord(records string, yield func(*cache.Element) bool) (more bool, err
 
 func (s *Spool) Close() {
 	if s.file != nil {
-		reclaim.Close(s.file)
+		vfs.CloseGradually(s.file)
 		os.Remove(s.file.Name())
 	}
 	for range s.large {

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/store"
+	"lateral/internal/storage/vfs"
 )
 
 func filledSpool(t *testing.T, dir string, blocks int) *Spool {
@@ -32,10 +32,10 @@ func filledSpool(t *testing.T, dir string, blocks int) *Spool {
 
 func TestSpoolIsSyncedAndFreedGradually(t *testing.T) {
 	dir := t.TempDir()
-	if !reclaim.IsGradual(dir) {
+	if !vfs.FreesGradually(dir) {
 		t.Skip("the temporary directory is not on a local file system with enough free space")
 	}
-	s := filledSpool(t, dir, reclaim.Large/spoolBlock+1)
+	s := filledSpool(t, dir, vfs.LargeFileSize/spoolBlock+1)
 	if s.unsynced >= spoolSync {
 		t.Errorf("%d bytes were written without a sync", s.unsynced)
 	}
@@ -47,8 +47,8 @@ func TestSpoolIsSyncedAndFreedGradually(t *testing.T) {
 	}
 	defer handle.Close()
 	s.Close()
-	reclaim.Wait(t.Context())
-	if info, _ := handle.Stat(); info.Size() > reclaim.Large {
+	vfs.AwaitFrees(t.Context())
+	if info, _ := handle.Stat(); info.Size() > vfs.LargeFileSize {
 		t.Error("the file was freed at once")
 	}
 }

@@ -6,14 +6,12 @@ package vfs
 
 import (
 	"golang.org/x/sys/unix"
-
-	"lateral/internal/storage/reclaim"
 )
 
 func (OS) Free(dir string) (int64, error) {
 	// Read the pending bytes first, so that a step that is freed in between is counted twice rather
 	// than missed. Callers delete restore points if the result is too low.
-	pending := reclaim.Pending(dir)
+	pending := PendingFrees(dir)
 	var s unix.Statfs_t
 	err := unix.Statfs(dir, &s)
 	if err == nil && s.Blocks == 0 {

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package vfs abstracts the file system operations needed for durable state, so that tests can
-// substitute a file system that loses unsynced data.
+// substitute a file system that loses unsynced data. It also frees large files gradually (reclaim.go).
 //
 // Files are created with mode 0600, and directories with mode 0700.
 package vfs
@@ -13,8 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-
-	"lateral/internal/storage/reclaim"
 )
 
 // ErrLocked is returned by Lock while another process or node holds the lock.
@@ -63,7 +61,7 @@ type File interface {
 }
 
 // OS is the file system of the machine. It frees large files gradually when they are removed or
-// replaced (package reclaim).
+// replaced (reclaim.go).
 type OS struct{}
 
 type osFile struct{ *os.File }
@@ -84,9 +82,9 @@ func (OS) OpenFile(path string, flag int) (File, error) {
 	return osFile{f}, nil
 }
 
-func (OS) Rename(from, to string) error { return reclaim.Rename(from, to) }
+func (OS) Rename(from, to string) error { return RenameGradually(from, to) }
 func (OS) Link(from, to string) error   { return os.Link(from, to) }
-func (OS) Remove(path string) error     { return reclaim.Remove(path) }
+func (OS) Remove(path string) error     { return RemoveGradually(path) }
 
 func (OS) ReadDir(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)

@@ -17,7 +17,6 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
 	"lateral/internal/app/service/databases"
 	"lateral/internal/cluster/beacon"
 	"lateral/internal/db/membership"
@@ -131,8 +130,8 @@ func (n *Node) Log() string {
 func (n *Node) ServerConfig(plan databases.Plan) resp.Config {
 	config := plan.ServerConfig(n.Node)
 	config.Logger = n.logger
-	config.Open = regionstore.Opener(node.OfNode(n.Node))
-	config.Memory = regionstore.DirectMemory
+	config.Open = databases.StoreOpener(node.OfNode(n.Node))
+	config.Memory = databases.DirectMemory
 	return config
 }
 

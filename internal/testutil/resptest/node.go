@@ -14,7 +14,7 @@ import (
 
 	"lateral"
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/ccf"
 	"lateral/internal/redis/keyspace"
@@ -73,7 +73,7 @@ func NewNode(t testing.TB) *Node {
 // Backend returns a region as a keyspace backend. If inPlace is set, commands may access the
 // region's memory directly. Fuzz targets call Backend, so it uses n.t only to report failures.
 func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
-	store, err := regionstore.Open(node.OfNode(n.node), region)
+	store, err := databases.OpenStore(node.OfNode(n.node), region)
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func (n *Node) Backend(region string, inPlace bool) keyspace.Backend {
 	}
 	backend := keyspace.Backend{Store: store}
 	if inPlace {
-		backend.Memory = regionstore.DirectMemory(store)
+		backend.Memory = databases.DirectMemory(store)
 	}
 	return backend
 }

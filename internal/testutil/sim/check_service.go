@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 )
 
@@ -175,7 +175,7 @@ func (c *cluster) unready(nodes []*incarnation) string {
 
 // loaded reports whether a command would be carried out without waiting.
 func (l *incarnation) loaded(region string) bool {
-	store, err := regionstore.Open(node.OfNode(l.node), region)
+	store, err := databases.OpenStore(node.OfNode(l.node), region)
 	if err != nil {
 		return false
 	}

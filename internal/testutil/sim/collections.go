@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/storage/collection"
 )
@@ -89,7 +89,7 @@ func (m *maker) busyRepair() {
 
 // editMember does what SADD, ZADD, RPUSH and HSET do, or SREM, ZREM, LPOP and HDEL.
 func (c *cluster) editMember(o *Op) {
-	store, err := regionstore.Open(node.OfNode(o.life.node), o.region())
+	store, err := databases.OpenStore(node.OfNode(o.life.node), o.region())
 	if o.err = err; err != nil {
 		return
 	}

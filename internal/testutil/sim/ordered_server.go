@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/replication/view"
@@ -57,11 +57,11 @@ func (c *cluster) serveRESP(l *incarnation) error {
 	if c.p.isDefault() {
 		onDemand = map[int]string{1: c.p.Set.Regions[1]}
 	}
-	databases, err := keyspace.ParseMap(mapping)
+	regionMap, err := keyspace.ParseMap(mapping)
 	if err != nil {
 		return err
 	}
-	server, err := resp.New(c.withTier(l, resp.Config{Map: databases, Bus: node.OfNode(l.node).Bus(), Replicator: l.replicator(), Open: regionstore.Opener(node.OfNode(l.node)), Memory: regionstore.DirectMemory,
+	server, err := resp.New(c.withTier(l, resp.Config{Map: regionMap, Bus: node.OfNode(l.node).Bus(), Replicator: l.replicator(), Open: databases.StoreOpener(node.OfNode(l.node)), Memory: databases.DirectMemory,
 		OnDemand: onDemand, Shared: node.OfNode(l.node).Shared(), Exists: node.OfNode(l.node).HasRegion, Atomic: node.OfNode(l.node).Atomic(), Logger: c.log.With("node", l)}))
 	if err != nil {
 		return err

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"lateral/internal/app/node"
-	"lateral/internal/app/regionstore"
+	"lateral/internal/app/service/databases"
 	"lateral/internal/base/cache"
 	"lateral/internal/base/fields"
 )
@@ -105,7 +105,7 @@ func isHash(key string) bool { return strings.HasPrefix(key, "hash") }
 // if another write came in between.
 func (c *cluster) writeField(o *Op) {
 	o.value = o.Args[4]
-	store, err := regionstore.Open(node.OfNode(o.life.node), o.region())
+	store, err := databases.OpenStore(node.OfNode(o.life.node), o.region())
 	if err == nil {
 		err = store.AwaitLoaded(c.ctx())
 	}

@@ -14,7 +14,6 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/base/sleep"
 	"lateral/internal/storage/vfs"
-	"lateral/internal/transfer/archive/flushed"
 	"lateral/internal/transfer/archive/retention"
 )
 
@@ -25,8 +24,8 @@ type Host struct {
 	Lineage       Lineage
 	// the file system that holds DataDir; also asked for the free space in Config.Dir
 	FS      vfs.FS
-	DataDir string          // "" without a state directory
-	Flushes *flushed.Keeper // nil unless the node keeps data on disk
+	DataDir string       // "" without a state directory
+	Flushes *FlushKeeper // nil unless the node keeps data on disk
 
 	Now         func() time.Time
 	Ahead       func() int64 // ms by which the regions' clock is ahead of Now

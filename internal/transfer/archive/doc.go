@@ -8,7 +8,7 @@
 //	SERVICE.dump/undo/NAME.rdb          the data that a restore or import replaced (undo.go),
 //	                                    or that a lower limit or lateral rm dropped (dropped.go)
 //	SERVICE.dump/dump.rdb               the file written by SAVE
-//	SERVICE.data/flushed/               the data before each flush (package flushed)
+//	SERVICE.data/flushed/               the data before each flush (flushed_keeper.go)
 //	SERVICE.data/partition-ID.rdb       writes that the cluster continued without
 //	SERVICE.data/REASON-TIME/           data files that were moved away at startup
 //	SERVICE.data.before-join-TIME/      the data from before the host joined a cluster

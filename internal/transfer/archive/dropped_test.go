@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"lateral/internal/storage/vfs"
-	"lateral/internal/transfer/archive/flushed"
 	"lateral/internal/transfer/archive/retention"
 )
 
@@ -27,7 +26,7 @@ const dataBytes = 100 << 20
 func archiveOn(t *testing.T, disk *fixedDisk, maxFlushed int64) *Archive {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	return New(Config{Dir: dir, Log: log, Host: Host{FS: disk, Now: time.Now, Bytes: func() int64 { return dataBytes },
-		Flushes:     flushed.Open(flushed.Config{FS: disk, DataDir: dir, Log: log}),
+		Flushes:     OpenFlushKeeper(FlushKeeperConfig{FS: disk, DataDir: dir, Log: log}),
 		KeepFlushed: func() retention.Flushed { return retention.Flushed{For: time.Hour, Max: maxFlushed} }}})
 }
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"lateral/internal/storage/vfs"
-	"lateral/internal/transfer/archive/flushed"
 )
 
 // A Kind says how a restore point was created. It is also the prefix of the point's name.
@@ -74,7 +73,7 @@ type Point struct {
 	Dir     string   `json:"dir,omitempty"`
 	// by file name in Dir: how many bytes from the start of the file belong to this point
 	Files   map[string]int64 `json:"files,omitempty"`
-	Flushes []flushed.Flush  `json:"flushes,omitempty"`
+	Flushes []KeptFlush      `json:"flushes,omitempty"`
 
 	fs       vfs.FS
 	interval time.Duration // of backup-every when a regular backup was made; 0 if unknown
@@ -131,7 +130,7 @@ func (a *Archive) flushPoints() (points []Point) {
 	return points
 }
 
-func (p *Point) addFlush(f *flushed.Flush) {
+func (p *Point) addFlush(f *KeptFlush) {
 	*p.Keys += f.Keys
 	p.Regions, p.Databases = append(p.Regions, f.Region), append(p.Databases, f.Database)
 	if f.Behind {

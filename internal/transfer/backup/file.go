@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 )
 
@@ -17,7 +16,7 @@ import (
 //
 // The replaced file is truncated gradually, so path must be in one of Lateral's own directories.
 func WriteFile(path string, write func(io.Writer) error) error {
-	return WriteAndRename(path, write, reclaim.Rename)
+	return WriteAndRename(path, write, vfs.RenameGradually)
 }
 
 // WriteAndRename writes a private temporary file next to path, syncs it, and calls rename to move it
@@ -28,7 +27,7 @@ func WriteAndRename(path string, write func(io.Writer) error, rename func(from, 
 	if err != nil {
 		return err
 	}
-	defer reclaim.Remove(f.Name())
+	defer vfs.RemoveGradually(f.Name())
 	err = write(vfs.Incremental(f, f.Sync))
 	if err == nil {
 		err = f.Sync()
@@ -52,7 +51,7 @@ func RemovePartial(dir string) {
 	files, _ := os.ReadDir(dir)
 	for _, f := range files {
 		if filepath.Ext(f.Name()) == partialSuffix {
-			reclaim.Remove(filepath.Join(dir, f.Name()))
+			vfs.RemoveGradually(filepath.Join(dir, f.Name()))
 		}
 	}
 }

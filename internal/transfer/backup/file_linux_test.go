@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 )
 
@@ -32,11 +31,11 @@ func TestOldFilesAreFreedGradually(t *testing.T) {
 		"removed with its directory": func(path string) error { return vfs.RemoveAll(vfs.OS{}, filepath.Dir(path)) },
 	} {
 		dir := t.TempDir()
-		if !reclaim.IsGradual(dir) {
+		if !vfs.FreesGradually(dir) {
 			t.Skip("the temporary directory is not on a local file system with enough free space")
 		}
 		path := filepath.Join(dir, "dump"+partialSuffix)
-		if err := errors.Join(os.WriteFile(path, []byte("data"), 0o600), os.Truncate(path, reclaim.Large+1)); err != nil {
+		if err := errors.Join(os.WriteFile(path, []byte("data"), 0o600), os.Truncate(path, vfs.LargeFileSize+1)); err != nil {
 			t.Fatal(err)
 		}
 		handle, err := os.OpenFile(path, unix.O_PATH, 0)
@@ -47,8 +46,8 @@ func TestOldFilesAreFreedGradually(t *testing.T) {
 		if err := remove(path); err != nil {
 			t.Fatal(err)
 		}
-		reclaim.Wait(t.Context())
-		if info, _ := handle.Stat(); info.Size() > reclaim.Large {
+		vfs.AwaitFrees(t.Context())
+		if info, _ := handle.Stat(); info.Size() > vfs.LargeFileSize {
 			t.Errorf("a file that is %s was freed at once", name)
 		}
 	}

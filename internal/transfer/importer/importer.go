@@ -13,7 +13,7 @@ import (
 	"slices"
 	"time"
 
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/profile"
 	"lateral/internal/transfer/restore"
 	"lateral/internal/transfer/source"
@@ -222,13 +222,13 @@ func (j *importJob) newTempFile() (tempFile, error) {
 }
 
 func (f tempFile) discard() {
-	reclaim.Close(f.File)
+	vfs.CloseGradually(f.File)
 	os.Remove(f.Name())
 }
 
 // Spool creates a temporary file in dir, fills it by calling write, and returns it. The file is
 // unlinked at once, so that a crash leaves no data behind. The caller closes the file with
-// reclaim.Close.
+// vfs.CloseGradually.
 func Spool(dir, prefix string, write func(io.Writer) error) (*os.File, error) {
 	f, err := os.CreateTemp(dir, prefix)
 	if err != nil {
@@ -236,7 +236,7 @@ func Spool(dir, prefix string, write func(io.Writer) error) (*os.File, error) {
 	}
 	os.Remove(f.Name())
 	if err := write(f); err != nil {
-		reclaim.Close(f)
+		vfs.CloseGradually(f)
 		return nil, err
 	}
 	return f, nil

@@ -14,7 +14,7 @@ import (
 	"lateral/internal/base/coherence"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/journal"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/bulkload"
 )
 
@@ -104,7 +104,7 @@ func (j *Job) switchAndSave(ctx context.Context, w *batchWriter) error {
 	if saveErr == nil {
 		_, saveErr = j.keepPrevious()
 	}
-	reclaim.Remove(j.previousFile())
+	vfs.RemoveGradually(j.previousFile())
 	j.confirmUndo()
 	if saveErr != nil {
 		w.isAbandoned = true

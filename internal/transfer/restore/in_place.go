@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 
 	"lateral/internal/storage/journal"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/bulkload"
 )
 
@@ -32,11 +32,11 @@ func (j *Job) loadInPlace(ctx context.Context, file io.ReaderAt) (err error) {
 	defer func() {
 		switch {
 		case err == nil:
-			reclaim.Remove(j.previousFile())
-			reclaim.Remove(filepath.Join(j.config.Dir, intactFile))
+			vfs.RemoveGradually(j.previousFile())
+			vfs.RemoveGradually(filepath.Join(j.config.Dir, intactFile))
 			j.confirmUndo()
 		case j.needsSave() && !j.Status().Changed:
-			reclaim.Remove(j.savedFile())
+			vfs.RemoveGradually(j.savedFile())
 		}
 	}()
 	if j.options.KeepAfter != nil {

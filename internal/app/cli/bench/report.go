@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"lateral/internal/app/cli/bench/plot"
 	"lateral/internal/app/cli/loopback"
 	"lateral/internal/app/console"
 )
@@ -111,14 +110,14 @@ func (r *report) rows() (rows []resultRow) {
 		rows = append(rows, resultRow{part, what, fmt.Sprintf(format, args...)})
 	}
 	if t := r.Throughput; t != nil {
-		add("throughput", "puts returned", "%s per second (%d in %.2f s)", plot.Number(t.Rate), t.Puts, t.Seconds)
+		add("throughput", "puts returned", "%s per second (%d in %.2f s)", PlotNumber(t.Rate), t.Puts, t.Seconds)
 		switch {
 		case len(r.Services) == 1:
 			add("throughput", "at the other services", "there is none on this host")
 		case t.Lost > 0:
 			add("throughput", "keys without their last put", "%d of %d", t.Lost, t.Keys)
 		case t.Arrived > 0:
-			add("throughput", "at all other services", "%s per second, %.1f ms after the last put", plot.Number(t.Arrived), 1000*t.Behind)
+			add("throughput", "at all other services", "%s per second, %.1f ms after the last put", PlotNumber(t.Arrived), 1000*t.Behind)
 			add("throughput", "keys without their last put", "none of %d", t.Keys)
 		}
 	}
@@ -149,7 +148,7 @@ func (r *report) rows() (rows []resultRow) {
 		if t.MustBeNone {
 			must = ""
 		}
-		add("failover", "with acks "+t.Acks, "%d of %d acknowledged puts lost (%s per second)%s", t.Lost, t.Acknowledged, plot.Number(t.Rate), must)
+		add("failover", "with acks "+t.Acks, "%d of %d acknowledged puts lost (%s per second)%s", t.Lost, t.Acknowledged, PlotNumber(t.Rate), must)
 	}
 	return rows
 }
@@ -222,35 +221,35 @@ table{border-collapse:collapse;width:100%}td,th{padding:.3rem .6rem;border-botto
 // plots returns an SVG chart for each part that ran.
 func (r *report) plots() (out []string) {
 	if t := r.Throughput; t != nil {
-		c := plot.Lines{Title: "Puts per second during the measurement", X: "s", Y: "puts/s", Series: []plot.Series{{Name: "returned at " + r.Services[0]}}}
+		c := PlotLines{Title: "Puts per second during the measurement", X: "s", Y: "puts/s", Series: []PlotSeries{{Name: "returned at " + r.Services[0]}}}
 		for i, v := range t.PerSlice {
-			c.Series[0].Points = append(c.Series[0].Points, plot.Point{X: (float64(i) + 0.5) * t.SliceTime, Y: v})
+			c.Series[0].Points = append(c.Series[0].Points, PlotPoint{X: (float64(i) + 0.5) * t.SliceTime, Y: v})
 		}
 		out = append(out, c.SVG())
 	}
 	if t := r.Propagation; t != nil {
-		c := plot.Lines{Title: "Propagation of one put", X: "percent of the puts arrive within", Y: "ms, logarithmic", Log: true}
+		c := PlotLines{Title: "Propagation of one put", X: "percent of the puts arrive within", Y: "ms, logarithmic", Log: true}
 		for _, x := range []struct {
 			name string
 			p    percentiles
 		}{{"put returns", t.Put}, {"first service", t.First}, {"all services", t.All}} {
-			s := plot.Series{Name: x.name}
+			s := PlotSeries{Name: x.name}
 			for percent, v := range x.p.Line {
-				s.Points = append(s.Points, plot.Point{X: float64(percent), Y: v})
+				s.Points = append(s.Points, PlotPoint{X: float64(percent), Y: v})
 			}
 			c.Series = append(c.Series, s)
 		}
 		out = append(out, c.SVG())
 	}
 	if t := r.Recovery; t != nil {
-		out = append(out, (&plot.Bars{Title: "Kill and restart of a service", Unit: "ms", Log: true, Bars: []plot.Bar{
+		out = append(out, (&PlotBars{Title: "Kill and restart of a service", Unit: "ms", Log: true, Bars: []PlotBar{
 			{Label: "kill noticed", Value: 1000 * t.Noticed, Ours: true}, {Label: "mesh complete", Value: 1000 * t.Complete, Ours: true},
 			{Label: "holds everything", Value: 1000 * t.Whole, Ours: true}}}).SVG())
 	}
 	if len(r.Failover) > 0 {
-		c := plot.Bars{Title: "Acknowledged puts lost by a kill -9", Unit: "puts"}
+		c := PlotBars{Title: "Acknowledged puts lost by a kill -9", Unit: "puts"}
 		for _, t := range r.Failover {
-			c.Bars = append(c.Bars, plot.Bar{Label: "acks " + t.Acks, Value: float64(t.Lost), Note: fmt.Sprintf("%d of %d", t.Lost, t.Acknowledged), Ours: t.MustBeNone})
+			c.Bars = append(c.Bars, PlotBar{Label: "acks " + t.Acks, Value: float64(t.Lost), Note: fmt.Sprintf("%d of %d", t.Lost, t.Acknowledged), Ours: t.MustBeNone})
 		}
 		out = append(out, c.SVG())
 	}

@@ -7,7 +7,7 @@ import (
 	"math"
 	"strings"
 
-	"lateral/internal/base/role"
+	"lateral/internal/base/cache"
 	"lateral/internal/cluster/mesh"
 )
 
@@ -35,8 +35,8 @@ func (b *Bus) Attach(m *mesh.Mesh) {
 		return &link{Link: l, bus: b, decoder: decoder{canReceive: b.config.CanReceive}}
 	})
 	m.Handle(
-		mesh.Frame{Type: frameBus, Name: "bus", Needs: role.Full, Receive: mesh.With(of, (*link).receive), Refuse: mesh.With(of, (*link).refuse)},
-		mesh.Frame{Type: frameAck, Name: "bus-ack", Needs: role.Any, Receive: mesh.With(of, (*link).receiveAck)},
+		mesh.Frame{Type: frameBus, Name: "bus", Needs: cache.FullPeer, Receive: mesh.With(of, (*link).receive), Refuse: mesh.With(of, (*link).refuse)},
+		mesh.Frame{Type: frameAck, Name: "bus-ack", Needs: cache.AnyPeer, Receive: mesh.With(of, (*link).receiveAck)},
 	)
 	m.On.LinkUp.Add(func(l *mesh.Link) {
 		if l.Process().Node != m.Config().Node {

@@ -2,7 +2,8 @@
 
 // Package survey inspects the members of a mesh for diagnostic commands. It checks whether their
 // replicas are equal (Verify), what each holds for a key (Explain), and which members can reach
-// each other (Survey), and it fetches their history. It changes no data.
+// each other (Survey), and it fetches their history. It changes no data. An Exchange puts an import's
+// questions to all members.
 //
 // # Requests
 //

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/cluster/converge"
 	"lateral/internal/cluster/mesh"
 )
@@ -34,7 +33,7 @@ type Config struct {
 	Probe func(ctx context.Context) cache.Surveyed
 	// History answers a peer's Inspector.History call. asker is the peer's role. The request and
 	// the response are JSON.
-	History func(ctx context.Context, asker role.Role, request []byte) ([]byte, error)
+	History func(ctx context.Context, asker cache.PeerRole, request []byte) ([]byte, error)
 	// Hosts returns the cluster's host list if the region is a database that has one, and otherwise
 	// nil. The field may be nil.
 	Hosts func(region string) []Host
@@ -70,8 +69,8 @@ func New(m *mesh.Mesh, c Config) *Inspector {
 	in.requests = mesh.NewRequests[*response](m)
 	in.pending = mesh.PerLink(m, func(*mesh.Link) *atomic.Int64 { return new(atomic.Int64) })
 	m.Handle(
-		mesh.Frame{Type: frameLook, Name: "look", Needs: role.Witness, Limit: mesh.MaxSketchFrame, Receive: in.receiveRequest, Refuse: refuseRequest},
-		mesh.Frame{Type: frameSaw, Name: "saw", Needs: role.Witness, Limit: mesh.MaxSketchFrame, Receive: in.receiveResponse},
+		mesh.Frame{Type: frameLook, Name: "look", Needs: cache.WitnessPeer, Limit: mesh.MaxSketchFrame, Receive: in.receiveRequest, Refuse: refuseRequest},
+		mesh.Frame{Type: frameSaw, Name: "saw", Needs: cache.WitnessPeer, Limit: mesh.MaxSketchFrame, Receive: in.receiveResponse},
 	)
 	return in
 }

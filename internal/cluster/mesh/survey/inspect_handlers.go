@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/sleep"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/base/valuecodec"
@@ -18,7 +17,7 @@ import (
 )
 
 // answer handles an inspection request.
-func (in *Inspector) answer(ctx context.Context, asker role.Role, q *request) (*response, error) {
+func (in *Inspector) answer(ctx context.Context, asker cache.PeerRole, q *request) (*response, error) {
 	if q.Kind == kindSettle {
 		ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 		defer cancel()

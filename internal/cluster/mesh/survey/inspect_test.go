@@ -13,7 +13,6 @@ import (
 	"go.uber.org/goleak"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/testutil/memnet"
 	"lateral/internal/testutil/meshtest"
 )
@@ -28,7 +27,7 @@ type station struct {
 func register(s *meshtest.Station) *station {
 	return &station{s, New(s.Mesh, Config{
 		Probe: func(context.Context) cache.Surveyed { return cache.Surveyed{} },
-		History: func(_ context.Context, _ role.Role, query []byte) ([]byte, error) {
+		History: func(_ context.Context, _ cache.PeerRole, query []byte) ([]byte, error) {
 			return fmt.Appendf(nil, "[%s,%d]", query, uint64(s.ID())), nil
 		},
 	})}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/base/textfmt"
 	"lateral/internal/base/valuecodec"
 	"lateral/internal/cluster/converge"
@@ -387,7 +386,7 @@ func (v *verification) awaitReplication(ctx context.Context) (why []string) {
 	defer cancel()
 	errs := make([]error, 1+len(v.links))
 	var all sync.WaitGroup
-	all.Go(func() { _, errs[0] = v.in.answer(ctx, role.Full, &request{Kind: kindSettle}) })
+	all.Go(func() { _, errs[0] = v.in.answer(ctx, cache.FullPeer, &request{Kind: kindSettle}) })
 	for i, l := range v.links {
 		all.Go(func() { _, errs[1+i] = v.in.inspect(ctx, l, request{Kind: kindSettle}) })
 	}

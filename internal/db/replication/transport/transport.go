@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/base/role"
 	"lateral/internal/cluster/mesh"
 	"lateral/internal/cluster/rawsock"
 	"lateral/internal/db/replication"
@@ -63,9 +62,9 @@ func Attach(m *mesh.Mesh, c Config) *replication.Replicator {
 	t.linkOf = mesh.PerLink(m, newLink)
 	m.SetLayer(t)
 	m.Handle(
-		mesh.Frame{Type: frameLog, Name: "log", Needs: role.Full, Limit: maxPayload, Receive: t.receiveLog, Borrowed: true},
-		mesh.Frame{Type: frameReplication, Name: "order", Needs: role.Any, Limit: maxPayload, Receive: t.receiveMessage, Borrowed: true},
-		mesh.Frame{Type: framePart, Name: "part", Needs: role.Full, Limit: maxPayload, Receive: t.receivePart, Borrowed: true},
+		mesh.Frame{Type: frameLog, Name: "log", Needs: cache.FullPeer, Limit: maxPayload, Receive: t.receiveLog, Borrowed: true},
+		mesh.Frame{Type: frameReplication, Name: "order", Needs: cache.AnyPeer, Limit: maxPayload, Receive: t.receiveMessage, Borrowed: true},
+		mesh.Frame{Type: framePart, Name: "part", Needs: cache.FullPeer, Limit: maxPayload, Receive: t.receivePart, Borrowed: true},
 	)
 	m.On.LinkUp.Add(t.linkUp)
 	m.On.LinkDown.Add(func(l *mesh.Link) { t.replicator.Unlinked(l.Member().ID(), t.linkOf(l)) })

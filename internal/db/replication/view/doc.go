@@ -29,7 +29,7 @@
 //
 // # Views
 //
-// The voters of view n decide view n+1 in a single ballot (package ballot). A write is acknowledged
+// The voters of view n decide view n+1 in a single ballot (ballot.go). A write is acknowledged
 // when all in-sync hosts have it, and only an in-sync host becomes the primary. So writes need no
 // vote, and their safety does not depend on clocks. Among the voters that could win a ballot, only
 // one campaigns (elect.go).

@@ -15,7 +15,7 @@ import (
 //  2. Once a majority of the voters is free in that way, each voter that has all acknowledged writes
 //     (isEligible) announces that it is a candidate.
 //  3. The best-placed candidate builds a view in which it is the primary (electionView).
-//  4. That candidate campaigns, and gets the view decided by a ballot (package ballot).
+//  4. That candidate campaigns, and gets the view decided by a ballot (ballot.go).
 //
 // Each ballot is a separate Raft instance, so a term in this file is one attempt to win a ballot.
 // Host.Current means that the view lists the host as in sync.

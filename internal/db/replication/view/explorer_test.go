@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"lateral/internal/db/replication/ballot"
 )
 
 // A scope states the bounds of an exploration.
@@ -131,7 +129,7 @@ func (x *explorer) scenario(path []choice, lastSteps int) string {
 func (w *world) forgetOldBallots() {
 	for i := range w.hosts {
 		if h := &w.hosts[i]; h.hung == nil && h.ballotOf != h.record.View.ID() {
-			h.ballot, h.ballotOf, h.stored, h.steps, h.stepsHash, h.progress = nil, ID{}, nil, nil, 0, ballot.Progress{}
+			h.ballot, h.ballotOf, h.stored, h.steps, h.stepsHash, h.progress = nil, ID{}, nil, nil, 0, BallotProgress{}
 		}
 	}
 }

@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"math"
 	"time"
-
-	"lateral/internal/db/replication/ballot"
 )
 
 // Time is a reading of one process's monotonic clock. It is positive, and increases from call to
@@ -71,8 +69,8 @@ type Input struct {
 	FinalWrites      uint64
 	KnowsFinalWrites bool
 
-	Ballot  ballot.Progress // the host's progress in the ballot of the current view
-	Lossy   []Process       // the links to these peers lose many packets, which counts like a late heartbeat
+	Ballot  BallotProgress // the host's progress in the ballot of the current view
+	Lossy   []Process      // the links to these peers lose many packets, which counts like a late heartbeat
 	Arbiter ArbiterInput
 
 	// The next fields are set only on a primary.
@@ -414,7 +412,7 @@ func (m *Machine) install(v *View) {
 			m.inheritedLeasesEnd = m.now + m.config.Lease
 		}
 	}
-	m.View, m.Voted, m.in.Ballot = v, false, ballot.Progress{}
+	m.View, m.Voted, m.in.Ballot = v, false, BallotProgress{}
 	m.beginView()
 	// Do not wait a whole lease period for a primary that cannot have a lease.
 	if m.newPrimaryIsSilent() {

@@ -6,8 +6,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"lateral/internal/db/replication/ballot"
 )
 
 // A Heartbeat is the only message of the protocol apart from ballot messages. Each heartbeat
@@ -104,7 +102,7 @@ type Status struct {
 	Failover  Failover `json:"failover,omitzero"`
 	Successor HostID   `json:"successor,omitempty"` // the host that the primary was asked to hand over to, or 0
 
-	Ballot ballot.Progress `json:"ballot,omitzero"` // set only while Free is true
+	Ballot BallotProgress `json:"ballot,omitzero"` // set only while Free is true
 }
 
 // A peer holds what this host knows about another process.

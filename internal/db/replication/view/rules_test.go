@@ -12,8 +12,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"lateral/internal/db/replication/ballot"
 )
 
 // TestScenarios runs the scenarios in testdata/scenarios.txt. The file begins with a description of its format.
@@ -196,7 +194,7 @@ func TestVotersCompleteABallotWithAValue(t *testing.T) {
 		w.end(i, true)
 		h := &w.hosts[i]
 		h.record.Voted, h.ballotOf = true, h.record.View.ID()
-		h.stored = &ballot.State{Term: 2, Entries: []ballot.Entry{{Term: 2, Value: value}}}
+		h.stored = &BallotState{Term: 2, Entries: []BallotEntry{{Term: 2, Value: value}}}
 		h.progress = h.stored.Progress()
 	}
 	for i := range 3 {

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"lateral/internal/db/replication/ballot"
 )
 
 const (
@@ -105,18 +103,18 @@ type host struct {
 	acked    map[Process]int // the log length that each replica has acknowledged; shared by clones, so never modified
 
 	// A Ballot cannot be copied, so a clone of the world rebuilds it by replaying steps.
-	ballot    *ballot.Ballot `fingerprint:"-"`
+	ballot    *Ballot `fingerprint:"-"`
 	ballotOf  ID
-	stored    *ballot.State
-	progress  ballot.Progress
-	steps     []func(*ballot.Ballot) `fingerprint:"-"`
-	stepsHash uint64                 // represents steps in a fingerprint
-	votes     []message              // ballot messages that wait until the vote is on disk
+	stored    *BallotState
+	progress  BallotProgress
+	steps     []func(*Ballot) `fingerprint:"-"`
+	stepsHash uint64          // represents steps in a fingerprint
+	votes     []message       // ballot messages that wait until the vote is on disk
 }
 
 type disk struct {
 	record Record
-	ballot *ballot.State
+	ballot *BallotState
 	steps  int
 }
 
@@ -134,8 +132,8 @@ type message struct {
 	leads, awaits bool
 	offers        bool // the primary offers a full sync
 	follows       EpochID
-	vote          *ballot.Message `fingerprint:"-"`
-	encodedVote   []byte          // represents vote in a fingerprint
+	vote          *BallotMessage `fingerprint:"-"`
+	encodedVote   []byte         // represents vote in a fingerprint
 	of            ID
 	call          arbiterCall
 }
@@ -264,16 +262,16 @@ func (w *world) isKept() bool {
 	})
 }
 
-func (h *host) openBallot() *ballot.Ballot {
+func (h *host) openBallot() *Ballot {
 	if id := h.machine.View.ID(); id != h.ballotOf {
-		h.ballot, h.ballotOf, h.stored, h.steps, h.progress = nil, id, nil, nil, ballot.Progress{}
+		h.ballot, h.ballotOf, h.stored, h.steps, h.progress = nil, id, nil, nil, BallotProgress{}
 	}
 	if h.ballot == nil {
 		var voters []uint64
 		for _, id := range h.machine.View.Voters() {
 			voters = append(voters, uint64(id))
 		}
-		h.ballot = ballot.New(uint64(h.machine.Host), voters, h.stored)
+		h.ballot = NewBallot(uint64(h.machine.Host), voters, h.stored)
 		for _, step := range h.steps {
 			step(h.ballot)
 		}
@@ -284,7 +282,7 @@ func (h *host) openBallot() *ballot.Ballot {
 
 // stepBallot applies step to host i's voting state, queues the resulting messages, and installs any decided
 // membership. input identifies the step in the state's hash.
-func (w *world) stepBallot(i int, input []byte, step func(*ballot.Ballot)) {
+func (w *world) stepBallot(i int, input []byte, step func(*Ballot)) {
 	h := &w.hosts[i]
 	b := h.openBallot()
 	step(b)
@@ -431,7 +429,7 @@ func (w *world) campaign(i int) {
 		value, _ = json.Marshal(p)
 	}
 	after := w.hosts[i].out.After
-	w.stepBallot(i, fmt.Appendf(nil, "%d %s", after, value), func(b *ballot.Ballot) { b.Campaign(after, value) })
+	w.stepBallot(i, fmt.Appendf(nil, "%d %s", after, value), func(b *Ballot) { b.Campaign(after, value) })
 }
 
 // cannotKnowGap reports whether a host's files lack writes, and it has waited in vain for the hosts
@@ -559,7 +557,7 @@ func (w *world) deliver(index int) (news bool) {
 		w.deliverArbiterCall(m)
 	case m.vote != nil:
 		if h.machine.Vote(w.time(), m.sender, m.of, m.vote.IsRequest()) {
-			w.stepBallot(m.to, m.encodedVote, func(b *ballot.Ballot) { b.Receive(*m.vote) })
+			w.stepBallot(m.to, m.encodedVote, func(b *Ballot) { b.Receive(*m.vote) })
 		}
 	default:
 		w.receiveLog(h, &m)

@@ -17,7 +17,6 @@ import (
 	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/vfs"
@@ -116,7 +115,7 @@ func writeSelector(w *wire.Writer, s *acl.Selector, withDatabases bool) {
 
 func runSetUser(c *Client, name string, rules []string) error {
 	c.out.OK()
-	return c.editUsers(func(t *users.Table) (_ []settingstore.Entry, err error) {
+	return c.editUsers(func(t *acl.Table) (_ []settingstore.Entry, err error) {
 		u := t.Named(name)
 		if u == nil {
 			u, err = c.userParser().New(name, rules...)
@@ -139,7 +138,7 @@ func runDeleteUsers(c *Client, names []string) error {
 		return wire.Error("ERR The 'default' user cannot be removed")
 	}
 	slices.Sort(names)
-	return c.editUsers(func(t *users.Table) (entries []settingstore.Entry, _ error) {
+	return c.editUsers(func(t *acl.Table) (entries []settingstore.Entry, _ error) {
 		var known int64
 		for _, name := range slices.Compact(names) {
 			if t.Named(name) != nil {
@@ -149,7 +148,7 @@ func runDeleteUsers(c *Client, names []string) error {
 			// Record the deletion even for an unknown user, since another host's files may define
 			// it.
 			if name != "" {
-				entries = append(entries, settingstore.Entry{Name: users.UserPrefix + name})
+				entries = append(entries, settingstore.Entry{Name: acl.UserPrefix + name})
 			}
 		}
 		c.out.Int(known)
@@ -282,7 +281,7 @@ func runLoadUsers(c *Client) error {
 	}
 	c.server.host.Logger.Info("a client reloaded the users", "file", path, "client", c.conn.String())
 	c.out.OK()
-	return c.editUsers(func(t *users.Table) ([]settingstore.Entry, error) { return t.EntriesForLoad(loaded), nil })
+	return c.editUsers(func(t *acl.Table) ([]settingstore.Entry, error) { return t.EntriesForLoad(loaded), nil })
 }
 
 func runSaveUsers(c *Client) error {

@@ -16,8 +16,8 @@ import (
 	"lateral/internal/base/textfmt"
 	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
+	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
 )
@@ -276,7 +276,7 @@ func (c *Client) storeOptions(pairs [][]byte) error {
 		}
 	}
 	if len(entries) > 0 {
-		err = c.editUsers(func(*users.Table) ([]settingstore.Entry, error) {
+		err = c.editUsers(func(*acl.Table) ([]settingstore.Entry, error) {
 			// Parse again under the lock, because a value may amend a setting that has changed in
 			// the meantime.
 			entries, _, err := c.parseAssignments(pairs)
@@ -351,7 +351,7 @@ func runLateralConfig(c *Client, args [][]byte) (err error) {
 
 // unsetOptions removes settings from the cluster, so that each host's flags apply again.
 func (c *Client) unsetOptions(words [][]byte) error {
-	return c.editUsers(func(t *users.Table) (entries []settingstore.Entry, _ error) {
+	return c.editUsers(func(t *acl.Table) (entries []settingstore.Entry, _ error) {
 		for _, word := range words {
 			names, err := c.server.storedAs(settingName(word))
 			if err != nil {
@@ -364,7 +364,7 @@ func (c *Client) unsetOptions(words [][]byte) error {
 		// Do not open the server to everyone as a side effect. Only unsetting requirepass itself
 		// may do that.
 		namesPassword := slices.ContainsFunc(entries, func(e settingstore.Entry) bool {
-			return e.Name == settingstore.Password || e.Name == users.HostPasswordSetting
+			return e.Name == settingstore.Password || e.Name == acl.HostPasswordSetting
 		})
 		if !namesPassword && t.OpensWhenUnset(entries) {
 			return nil, wire.Error("ERR nothing was changed, because clients would need no login afterwards; set requirepass first, or turn the user default on")
@@ -381,12 +381,12 @@ func (s *Server) storedAs(name string) (names []string, err error) {
 		// Without a password of the cluster, the operator means the one that another host's flag has
 		// set. A host that still has the flag publishes it again.
 		if _, isSet := s.host.Shared.Get(settingstore.Password); !isSet && s.host.Users.OwnLogin() == "" {
-			return []string{users.HostPasswordSetting}, nil
+			return []string{acl.HostPasswordSetting}, nil
 		}
 		return []string{settingstore.Password}, nil
 	case name == "users":
-		for user := range s.host.Shared.All(users.UserPrefix) {
-			names = append(names, users.UserPrefix+user)
+		for user := range s.host.Shared.All(acl.UserPrefix) {
+			names = append(names, acl.UserPrefix+user)
 		}
 		return names, nil
 	case row == nil:

@@ -10,7 +10,6 @@ import (
 	"lateral/internal/db/settingstore"
 	"lateral/internal/redis/acl"
 	"lateral/internal/redis/library"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/setting"
 )
 
@@ -19,7 +18,7 @@ import (
 // a change that a crash could undo.
 type settingsDraft struct {
 	settings  *settingstore.Draft
-	users     *users.Table
+	users     *acl.Table
 	committed bool
 	deletions []settingstore.Entry // of the users that the transaction has deleted
 }
@@ -31,7 +30,7 @@ type Outcome struct {
 }
 
 // Users returns the users as the running command sees them.
-func (c *Client) Users() *users.Table {
+func (c *Client) Users() *acl.Table {
 	if c.draft != nil {
 		return c.draft.users
 	}
@@ -77,7 +76,7 @@ func (c *Client) putDraft(entries ...settingstore.Entry) error {
 	}
 	c.draft, d.users = d, c.Users().With(d.settings)
 	for _, e := range entries {
-		if strings.HasPrefix(e.Name, users.UserPrefix) && e.Value == "" {
+		if strings.HasPrefix(e.Name, acl.UserPrefix) && e.Value == "" {
 			d.deletions = append(d.deletions, e)
 		}
 	}

@@ -13,11 +13,11 @@ import (
 	"lateral/internal/base/cache"
 	"lateral/internal/db/replication"
 	"lateral/internal/db/settingstore"
+	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/library"
 	"lateral/internal/redis/resp/host"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/wire"
 )
 
@@ -30,7 +30,7 @@ const editTimeout = 10 * time.Second
 
 // A settingsEdit reads the current users and settings, and returns the shared entries that change
 // them.
-type settingsEdit func(*users.Table) ([]settingstore.Entry, error)
+type settingsEdit func(*acl.Table) ([]settingstore.Entry, error)
 
 // editUsers applies a change to the cluster's users or settings, and waits until all working hosts have
 // the change. In a transaction, it only changes the transaction's draft.

@@ -18,7 +18,7 @@ import (
 	"lateral/internal/redis/resp/host"
 	"lateral/internal/redis/wire"
 	"lateral/internal/storage/journal"
-	"lateral/internal/storage/reclaim"
+	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
 	"lateral/internal/transfer/passthrough"
@@ -164,7 +164,7 @@ func appendUpload(c *Client, part []byte) error {
 }
 
 func discardUpload(file *os.File) {
-	reclaim.Close(file)
+	vfs.CloseGradually(file)
 	// remove again, because some systems cannot remove a file while it is open
 	os.Remove(file.Name())
 }

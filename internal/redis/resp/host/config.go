@@ -15,9 +15,9 @@ import (
 	"lateral/internal/db/replication"
 	"lateral/internal/db/settingstore"
 	"lateral/internal/db/witnessadmin"
+	"lateral/internal/redis/acl"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/resp/handover"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/topology"
 	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/backup"
@@ -101,7 +101,7 @@ type Config struct {
 	TLS      *tlsport.Port
 	TLSFiles *tlsfiles.Registry
 
-	Logins  users.Logins
+	Logins  acl.Logins
 	Service string // the service's name, for INFO
 	Version string
 	Node    string // the node's ID, for INFO

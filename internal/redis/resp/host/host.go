@@ -12,11 +12,10 @@ import (
 
 	"lateral/internal/base/cache"
 	"lateral/internal/base/coherence"
-	"lateral/internal/base/role"
+	"lateral/internal/redis/acl"
 	"lateral/internal/redis/command"
 	"lateral/internal/redis/keyspace"
 	"lateral/internal/redis/library"
-	"lateral/internal/redis/resp/users"
 	"lateral/internal/redis/setting"
 	"lateral/internal/redis/wire"
 )
@@ -40,7 +39,7 @@ type Host struct {
 	Keyspace  *keyspace.Keyspace
 	Scripts   command.Scripts
 	Libraries *library.Registry
-	Users     *users.Table
+	Users     *acl.Table
 	// Settings holds the values in force. Only package admin changes them.
 	Settings setting.Values
 	Started  time.Time
@@ -92,7 +91,7 @@ func (h *Host) Relays() bool {
 // CheckRole returns an error if this host's role excludes it from the cluster's pub/sub messages
 // and backups.
 func (h *Host) CheckRole() error {
-	if o := h.Replicator; o != nil && o.Role() < role.Full {
+	if o := h.Replicator; o != nil && o.Role() < cache.FullPeer {
 		return wire.Error("ERR this host is " + o.Role().String() + "; connect to another host of the cluster")
 	}
 	return nil

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"lateral/internal/base/cache"
-	"lateral/internal/regions/jcs/resolve/openxchange"
 )
 
 // keyEvidence is what the configuration and the traffic from Java nodes reveal about the keys of a
@@ -22,13 +21,13 @@ type keyEvidence struct {
 	inCluster   bool // the Java nodes are Open-Xchange processes
 	openXchange bool // the region's keys are Open-Xchange keys, as described by e.layout
 	// unknown is set if the key format in e.layout is only a guess. The cluster runs Open-Xchange,
-	// but the region is not in openxchange.Regions, and no Java node has sent one of its keys.
+	// but the region is not in oxRegions, and no Java node has sent one of its keys.
 	unknown bool
-	// listed is set if e.layout comes from the table openxchange.Regions, and was not guessed from
+	// listed is set if e.layout comes from the table oxRegions, and was not guessed from
 	// traffic.
 	listed  bool
-	layout  openxchange.Region
-	forms   []openxchange.Form // versions of the key class seen in any region
+	layout  OXRegion
+	forms   []OXForm // versions of the key class seen in any region
 	formErr error
 }
 
@@ -38,33 +37,33 @@ func (r *Region) gatherEvidence() (e keyEvidence) {
 		if s.Region == r.Name {
 			e.texts, e.example = e.texts || s.Text, cmp.Or(s.Object, e.example, s.Boxed)
 		}
-		form, ok, err := openxchange.FormOf(s.Object)
+		form, ok, err := OXFormOf(s.Object)
 		if ok && !slices.Contains(e.forms, form) {
 			e.forms = append(e.forms, form)
 		}
 		e.formErr = cmp.Or(e.formErr, err)
 		usesKeyClass = usesKeyClass || (ok && s.Region == r.Name)
 	}
-	layout, listed := openxchange.Regions[r.Name]
+	layout, listed := oxRegions[r.Name]
 	e.inCluster = r.OpenXchange || len(e.forms) > 0
 	switch {
 	case listed && e.inCluster:
 		e.openXchange, e.listed, e.layout = true, true, layout
 	case usesKeyClass:
-		e.openXchange, e.layout = true, openxchange.Other
+		e.openXchange, e.layout = true, otherOXRegion
 	case e.inCluster:
-		e.layout, e.unknown = openxchange.Other, !e.texts && e.example == ""
+		e.layout, e.unknown = otherOXRegion, !e.texts && e.example == ""
 	}
 	return e
 }
 
-var allForms = slices.Concat(openxchange.Families...)
+var allForms = slices.Concat(OXFamilies...)
 
 // localCandidates returns the Open-Xchange keys that the operator's text may stand for on this
 // node. It builds a key for each version of the key class that Java nodes have used. Keys of other
 // versions are included only if this node holds them.
 func (r *Region) localCandidates(typed string) []string {
-	if !openxchange.MayBeKey(typed) {
+	if !MayBeKey(typed) {
 		return nil
 	}
 	e := r.gatherEvidence()
@@ -77,7 +76,7 @@ func (r *Region) localCandidates(typed string) []string {
 
 // mayUseKeyClass reports whether Open-Xchange keys should be built from the operator's text.
 func (e *keyEvidence) mayUseKeyClass(typed string) bool {
-	return e.openXchange || e.unknown || (e.inCluster && openxchange.IsExact(typed))
+	return e.openXchange || e.unknown || (e.inCluster && IsExact(typed))
 }
 
 // addJavaCandidates adds to res the keys and groups that must be removed on Java nodes, in addition
@@ -87,7 +86,7 @@ func (r *Region) addJavaCandidates(ctx context.Context, typed string, res *cache
 	e := r.gatherEvidence()
 	keys, groups, err := r.buildKeys(ctx, &e, typed)
 	res.Keys, res.Groups = append(res.Keys, keys...), groups
-	entry, exact := e.layout.Entry(typed), openxchange.IsExact(typed)
+	entry, exact := e.layout.Entry(typed), IsExact(typed)
 	// Report a failure to build keys only if the text cannot match as a plain String either.
 	switch {
 	case e.unknown && !exact && !r.Holds(typed) && !slices.Contains(r.recent(), typed):
@@ -100,7 +99,7 @@ func (r *Region) addJavaCandidates(ctx context.Context, typed string, res *cache
 	case e.layout.Texts && !cache.IsPrefix(typed):
 	case e.texts && e.example == "": // the region has an Open-Xchange name, but its keys are Strings
 	case e.texts && len(entry) == 0: // the keys are mixed, and this one can only be a String
-	case !e.listed && (r.Holds(typed) || len(openxchange.Other.Entry(typed)) == 0):
+	case !e.listed && (r.Holds(typed) || len(otherOXRegion.Entry(typed)) == 0):
 		// The samples do not rule out that the region also has String keys.
 	case cache.IsPrefix(typed):
 		res.Unmatched = "JCS applies a prefix only to Strings, and the keys of " + r.Name + " are other objects"
@@ -139,11 +138,11 @@ func (r *Region) buildKeys(ctx context.Context, e *keyEvidence, typed string) (k
 }
 
 // probe asks the Java nodes which versions of Open-Xchange's key class they can deserialize.
-func (r *Region) probe(ctx context.Context) ([]openxchange.Form, error) {
+func (r *Region) probe(ctx context.Context) ([]OXForm, error) {
 	if connected, _ := r.receivers(); connected == 0 {
 		return nil, errors.New("no Java node is connected, so the version of Open-Xchange's key class is unknown")
 	}
-	for _, family := range openxchange.Families {
+	for _, family := range OXFamilies {
 		readable := true
 		for _, j := range r.Java {
 			reads, err := j.Reads(ctx, r.Name, family[0].Probe())

@@ -14,7 +14,6 @@ import (
 	"lateral/internal/base/javaser"
 	"lateral/internal/cluster/jcs"
 	"lateral/internal/regions/jcs/link"
-	"lateral/internal/regions/jcs/resolve/openxchange"
 )
 
 // peers is a fake of one Java node, together with the keys that this node holds.
@@ -46,8 +45,8 @@ func (p *peers) resolve(t *testing.T, op cache.Op, region, key string) cache.Res
 }
 
 var (
-	stringForm = openxchange.Families[1]
-	user       = openxchange.Other.Entry("1:3").Encode(stringForm)[0]
+	stringForm = OXFamilies[1]
+	user       = otherOXRegion.Entry("1:3").Encode(stringForm)[0]
 )
 
 func TestListedNamesAreResolved(t *testing.T) {
@@ -82,7 +81,7 @@ func TestRemovals(t *testing.T) {
 		"form seen elsewhere": {peers{samples: seen("SessionCache", user)}, "User", "1:3", []string{asStrings}, ""},
 		"unlisted region":     {peers{samples: seen("Own", user)}, "Own", "1:3", []string{asStrings, asStrings}, ""},
 		"form probed":         {peers{reads: stringForm[0].Probe()}, "User", "1:3", []string{asStrings}, ""},
-		"version 6": {peers{reads: openxchange.Families[0][0].Probe()}, "User", "1:3",
+		"version 6": {peers{reads: OXFamilies[0][0].Probe()}, "User", "1:3",
 			[]string{"hash=995,keyObjs=java.io.Serializable[3]}", `Serializable["3"]}`, "hash=2,keyObj=3}", `hash=50,keyObj="3"}`}, ""},
 		"context":            {peers{}, "Context", "7", []string{"7 (Integer)"}, ""},
 		"context's name":     {peers{}, "Context", "example.com", nil, ""},
@@ -222,7 +221,7 @@ func TestTextNeedsNoSearchWithoutJava(t *testing.T) {
 func FuzzResolve(f *testing.F) {
 	for _, text := range []string{"1:3", "1:0:0:0:0", "-1:\xff", "[1]", "[1,a:b,,true]", "1:1:2:3:4:5:6", "g/42 (Integer)", cache.KeyText(user), cache.GroupKey("g", "1:2:3")} {
 		f.Add(text, user)
-		f.Add(text, openxchange.Families[0][0].Probe())
+		f.Add(text, OXFamilies[0][0].Probe())
 	}
 	f.Fuzz(func(t *testing.T, text, sent string) {
 		for _, region := range []string{"Own", "GlobalFolderCache", "Context", "MailAccount", "OXDBPoolCache"} {

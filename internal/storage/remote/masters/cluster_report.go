@@ -11,8 +11,6 @@ import (
 	"strings"
 
 	"github.com/valkey-io/valkey-go"
-
-	"lateral/internal/storage/remote/epochs"
 )
 
 // maxNodes bounds the nodes accepted from a server's reply, since each may cost connections.
@@ -21,9 +19,9 @@ const maxNodes = 1000
 // parseCluster combines one node's replies to CLUSTER NODES, which has the epochs, and CLUSTER
 // SLOTS, which has the addresses that clients should use. Send the commands in that order, so that a
 // failover between them cannot give the old master the new epoch. If nodes is "", all epochs are 0.
-func parseCluster(asked, nodes string, slots *valkey.ValkeyMessage) (epochs.Report, error) {
+func parseCluster(asked, nodes string, slots *valkey.ValkeyMessage) (ClaimsReport, error) {
 	const flagsAt, pingSentAt, epochAt = 2, 4, 6
-	r, unreached := epochs.Report{From: asked, Epochs: map[string]uint64{}}, map[string]bool{}
+	r, unreached := ClaimsReport{From: asked, Epochs: map[string]uint64{}}, map[string]bool{}
 	for line := range strings.Lines(nodes) {
 		fields := strings.Fields(line)
 		if len(fields) <= epochAt {
@@ -55,7 +53,7 @@ func parseCluster(asked, nodes string, slots *valkey.ValkeyMessage) (epochs.Repo
 		last, _ := row[1].AsInt64()
 		master := shard[0]
 		master.Epoch = r.Epochs[master.Node]
-		r.Claims = append(r.Claims, epochs.Claim{First: int(first), Last: int(last), Master: master})
+		r.Claims = append(r.Claims, Claim{First: int(first), Last: int(last), Master: master})
 		if unreached[master.Node] {
 			r.Unreached = append(r.Unreached, master.Addr)
 		}
@@ -72,19 +70,19 @@ func parseCluster(asked, nodes string, slots *valkey.ValkeyMessage) (epochs.Repo
 }
 
 // allNodesAnswered reports whether there is a report from every Cluster node that the reports list.
-func allNodesAnswered(reports []epochs.Report) bool {
+func allNodesAnswered(reports []ClaimsReport) bool {
 	answered := map[string]bool{}
 	for _, r := range reports {
 		answered[r.From] = true
 	}
-	return !slices.ContainsFunc(reports, func(r epochs.Report) bool {
+	return !slices.ContainsFunc(reports, func(r ClaimsReport) bool {
 		return slices.ContainsFunc(r.Nodes, func(addr string) bool { return !answered[addr] })
 	})
 }
 
 // nodesOf reads the addresses and IDs in one row of CLUSTER SLOTS: first and last slot, then [host, port, ID, …] of the
 // master and of each replica. An empty host stands for the node that answered.
-func nodesOf(row *valkey.ValkeyMessage, asked string) (nodes []epochs.Master) {
+func nodesOf(row *valkey.ValkeyMessage, asked string) (nodes []Master) {
 	parts, _ := row.ToArray()
 	for i := 2; i < len(parts); i++ {
 		at, err := parts[i].ToArray()
@@ -103,7 +101,7 @@ func nodesOf(row *valkey.ValkeyMessage, asked string) (nodes []epochs.Master) {
 		if len(at) > 2 {
 			id, _ = at[2].ToString()
 		}
-		nodes = append(nodes, epochs.Master{Addr: addr, Node: cmp.Or(id, addr)})
+		nodes = append(nodes, Master{Addr: addr, Node: cmp.Or(id, addr)})
 	}
 	return nodes
 }

@@ -8,8 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-
-	"lateral/internal/storage/remote/epochs"
 )
 
 // Discover looks up the masters, and updates the layout. It must not be called concurrently.
@@ -49,14 +47,14 @@ func (c *Client) discoverBySentinels(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	verdict, complete := epochs.Resolve(began.claims, reports), len(reports) == len(c.Addrs)
+	verdict, complete := resolveClaims(began.claims, reports), len(reports) == len(c.Addrs)
 	_, err = c.layoutAt(ctx, verdict.Newest[0].Addr)
 
 	// Never leave a working master for a lower epoch. Even a complete survey can be outdated, if its
 	// address is a load balancer in front of the Sentinels.
 	mayLower := complete && (verdict.Conflict == nil || err != nil)
 	// With equal epochs, an operator has given the Sentinels another master, or an ACL hides the epochs.
-	agreeing := slices.DeleteFunc(slices.Clone(reports), func(r epochs.Report) bool { return !slices.Equal(r.Claims, verdict.Reported) })
+	agreeing := slices.DeleteFunc(slices.Clone(reports), func(r ClaimsReport) bool { return !slices.Equal(r.Claims, verdict.Reported) })
 	reassigned := verdict.IsTie && 2*len(agreeing) > len(c.Addrs)
 	f := c.decide(ctx, "sentinel", Answers{verdict, reports, complete}, mayLower || reassigned, len(c.Addrs))
 	if f.claims[0].Addr != verdict.Newest[0].Addr {
@@ -94,7 +92,7 @@ func (c *Client) discoverCluster(ctx context.Context, seed *Layout) error {
 	if err != nil {
 		return err
 	}
-	answers := Answers{epochs.Resolve(began.claims, reports), reports, allNodesAnswered(reports)}
+	answers := Answers{resolveClaims(began.claims, reports), reports, allNodesAnswered(reports)}
 	f := c.decide(ctx, "cluster", answers, answers.IsComplete, len(reports))
 	// Do not mix the masters of two Clusters.
 	if f.conflict != nil && !continues {
@@ -116,8 +114,8 @@ func takeTurns(addrs []string, turn uint64) []string {
 // keepOwnCluster drops the reports of other Clusters, which may have taken over the address of a
 // node. continues is false if no node knows any of the known masters. The first Cluster that passes
 // checkOwner is then chosen.
-func (c *Client) keepOwnCluster(ctx context.Context, known epochs.Claims, reports []epochs.Report) (_ []epochs.Report, continues bool, err error) {
-	continues = slices.ContainsFunc(reports, func(r epochs.Report) bool { return r.Knows(known) })
+func (c *Client) keepOwnCluster(ctx context.Context, known Claims, reports []ClaimsReport) (_ []ClaimsReport, continues bool, err error) {
+	continues = slices.ContainsFunc(reports, func(r ClaimsReport) bool { return r.Knows(known) })
 	for i := 0; i < len(reports) && !continues; i++ {
 		known = reports[i].Claims
 		err = c.checkOwner(ctx, reports[i].From, newLayout("cluster", known, nil))
@@ -125,24 +123,24 @@ func (c *Client) keepOwnCluster(ctx context.Context, known epochs.Claims, report
 			break
 		}
 	}
-	return slices.DeleteFunc(reports, func(r epochs.Report) bool { return !r.Knows(known) }), continues, err
+	return slices.DeleteFunc(reports, func(r ClaimsReport) bool { return !r.Knows(known) }), continues, err
 }
 
 // surveyNode returns the report of a Cluster node. It fails at once while an earlier lookup is still
 // waiting for that node, so that requests do not pile up behind a frozen server.
-func (c *Client) surveyNode(ctx context.Context, addr string) (epochs.Report, error) {
+func (c *Client) surveyNode(ctx context.Context, addr string) (ClaimsReport, error) {
 	to := endpoint{addr, forLookups}
 	conn := c.connectionTo(to)
 	first := conn != nil && conn.probing.CompareAndSwap(false, true)
 	if !first {
-		return epochs.Report{}, fmt.Errorf("%w: %s: %v", ErrDown, addr, errNoProgress)
+		return ClaimsReport{}, fmt.Errorf("%w: %s: %v", ErrDown, addr, errNoProgress)
 	}
 	defer conn.probing.Store(false)
 	report, _, err := c.askNode(ctx, to)
 	return report, err
 }
 
-func (c *Client) askNode(ctx context.Context, to endpoint) (epochs.Report, Nodes, error) {
+func (c *Client) askNode(ctx context.Context, to endpoint) (ClaimsReport, Nodes, error) {
 	replies := c.exchange(ctx, to, c.maxWait(), Command{"CLUSTER", "NODES"}, Command{"CLUSTER", "SLOTS"})
 	nodes := replies[0].text()
 	report, err := parseCluster(to.addr, nodes, &replies[1].ValkeyMessage)
@@ -210,7 +208,7 @@ func (c *Client) layoutAt(ctx context.Context, addr string) (*Layout, error) {
 		c.dropLocked(addr)
 		return nil, fmt.Errorf("%s %w", addr, ErrReplica)
 	}
-	return newLayout("standalone", epochs.AllSlots(epochs.Master{Addr: addr}), nil), nil
+	return newLayout("standalone", AllSlots(Master{Addr: addr}), nil), nil
 }
 
 func (c *Client) hello(ctx context.Context, addr string) (map[string]string, error) {

@@ -17,21 +17,17 @@ import (
 	"time"
 
 	"lateral/internal/base/sleep"
-	"lateral/internal/storage/remote/epochs"
 )
-
-// Slots is the number of hash slots of a Cluster. A single server counts as the master of them all.
-const Slots = epochs.Slots
 
 // A Layout says which master has which slots. It is immutable.
 type Layout struct {
-	Mode    string        // standalone, sentinel or cluster; "" before the first answer
-	Masters []string      // sorted
-	Nodes   []string      // the masters and replicas of a Cluster, sorted
-	ranges  epochs.Claims // without IDs and epochs, whose changes do not affect requests
+	Mode    string   // standalone, sentinel or cluster; "" before the first answer
+	Masters []string // sorted
+	Nodes   []string // the masters and replicas of a Cluster, sorted
+	ranges  Claims   // without IDs and epochs, whose changes do not affect requests
 }
 
-func newLayout(mode string, claims epochs.Claims, nodes []string) *Layout {
+func newLayout(mode string, claims Claims, nodes []string) *Layout {
 	l := &Layout{Mode: mode, Masters: claims.Addrs(), ranges: claims.Routes()}
 	if mode == "cluster" {
 		l.Nodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(nodes, l.Masters))))

@@ -14,8 +14,6 @@ import (
 	"time"
 
 	"github.com/valkey-io/valkey-go"
-
-	"lateral/internal/storage/remote/epochs"
 )
 
 // sentinelOption returns client options with the Sentinels' password, and without the credentials for the servers.
@@ -61,7 +59,7 @@ func (d *Dialer) mastersAt(ctx context.Context, addr string) (names []string, _ 
 
 // askSentinels asks all Sentinels for Config.Master, and fails if none of them reports it. Unless
 // waitForAll is set, it returns soon after a majority has answered.
-func (d *Dialer) askSentinels(ctx context.Context, waitForAll bool) ([]epochs.Report, error) {
+func (d *Dialer) askSentinels(ctx context.Context, waitForAll bool) ([]ClaimsReport, error) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -77,7 +75,7 @@ func (d *Dialer) askSentinels(ctx context.Context, waitForAll bool) ([]epochs.Re
 // master. A Sentinel sends a ping every second.
 const maxPingSilence = 5 * time.Second
 
-func (d *Dialer) askSentinel(ctx context.Context, addr string) (r epochs.Report, _ error) {
+func (d *Dialer) askSentinel(ctx context.Context, addr string) (r ClaimsReport, _ error) {
 	cl, hangUp, err := dialBriefly(ctx, addr, d.sentinelOption())
 	if err != nil {
 		return r, fmt.Errorf("the Sentinel at %s: %w", addr, err)
@@ -103,10 +101,10 @@ func (d *Dialer) askSentinel(ctx context.Context, addr string) (r epochs.Report,
 		return r, fmt.Errorf("the Sentinel at %s is changing its master", addr)
 	}
 
-	master := epochs.Master{Addr: net.JoinHostPort(at[0], at[1])}
+	master := Master{Addr: net.JoinHostPort(at[0], at[1])}
 	master.Epoch, _ = strconv.ParseUint(state["config-epoch"], 10, 64)
 	others, _ := strconv.Atoi(state["num-other-sentinels"])
-	r = epochs.Report{From: addr, Claims: epochs.AllSlots(master), Sentinels: others + 1}
+	r = ClaimsReport{From: addr, Claims: AllSlots(master), Sentinels: others + 1}
 	if silence, _ := strconv.ParseInt(state["last-ok-ping-reply"], 10, 64); silence > maxPingSilence.Milliseconds() {
 		r.Unreached = []string{master.Addr}
 	}

@@ -8,8 +8,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"lateral/internal/storage/remote/epochs"
 )
 
 // succession is the state that keeps the client from returning to a master that has been replaced.
@@ -23,8 +21,8 @@ import (
 //   - Most Sentinels report a master with the same epoch, and that master has all such data.
 //   - The operator has said so (AcceptReported), or the caller can do without the data (FollowReported).
 type succession struct {
-	claims  epochs.Claims                       // the masters with the highest epochs so far; nil for a standalone server
-	logged  epochs.Claims                       // the latest claims in Lateral's log
+	claims  Claims                              // the masters with the highest epochs so far; nil for a standalone server
+	logged  Claims                              // the latest claims in Lateral's log
 	hasData func(context.Context, *Layout) bool // see SetDataCheck; may be nil
 
 	surveys  uint64 // counts the lookups
@@ -37,7 +35,7 @@ type succession struct {
 type surveyStart struct {
 	at     time.Time
 	number uint64
-	claims epochs.Claims
+	claims Claims
 	// thorough makes the lookup wait for all Sentinels or nodes, because the last lookup found only
 	// lower epochs.
 	thorough bool
@@ -46,18 +44,18 @@ type surveyStart struct {
 // A finding is the result of a lookup.
 type finding struct {
 	layout    *Layout
-	claims    epochs.Claims
-	reported  epochs.Claims // differs from claims if the reports have lower epochs
-	conflict  error         // why the reported masters are rejected, or nil
-	confirmed []string      // the masters that a majority reports and can reach
-	sentinels int           // how many Sentinels monitor the master
+	claims    Claims
+	reported  Claims   // differs from claims if the reports have lower epochs
+	conflict  error    // why the reported masters are rejected, or nil
+	confirmed []string // the masters that a majority reports and can reach
+	sentinels int      // how many Sentinels monitor the master
 	answers   Answers
 }
 
 // Answers holds what the Sentinels or Cluster nodes have said in one lookup.
 type Answers struct {
-	epochs.Verdict
-	Reports    []epochs.Report
+	claimsVerdict
+	Reports    []ClaimsReport
 	IsComplete bool // all Sentinels or nodes have answered
 }
 
@@ -132,14 +130,14 @@ func (c *Client) adopt(began surveyStart, f finding) error {
 }
 
 // Claims returns the masters with their epochs, for the primary to log.
-func (c *Client) Claims() epochs.Claims {
+func (c *Client) Claims() Claims {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.succession.claims
 }
 
 // NoteLogged records that this host has logged the given claims as the primary.
-func (c *Client) NoteLogged(logged epochs.Claims) {
+func (c *Client) NoteLogged(logged Claims) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.succession.logged = logged
@@ -147,7 +145,7 @@ func (c *Client) NoteLogged(logged epochs.Claims) {
 
 // FollowLog applies claims from the log or the files. Requests leave a replaced master at once,
 // without waiting for a lookup that might fail.
-func (c *Client) FollowLog(logged epochs.Claims) {
+func (c *Client) FollowLog(logged Claims) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := &c.succession
@@ -157,7 +155,7 @@ func (c *Client) FollowLog(logged epochs.Claims) {
 	}
 }
 
-func (c *Client) replaceClaimsLocked(claims epochs.Claims) {
+func (c *Client) replaceClaimsLocked(claims Claims) {
 	if slices.Equal(claims, c.succession.claims) {
 		return
 	}

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"lateral/internal/storage/remote/epochs"
 )
 
 // A Survey asks several Sentinels or Cluster nodes for the masters at the same time.
@@ -21,7 +19,7 @@ type Survey struct {
 	// may be frozen. Without voters, the survey waits for every address.
 	Voters []string
 	// Ask must return when its context ends.
-	Ask func(ctx context.Context, addr string) (epochs.Report, error)
+	Ask func(ctx context.Context, addr string) (ClaimsReport, error)
 }
 
 // minSurveyGrace is the least time for which a survey waits for further answers once it has a majority.
@@ -29,10 +27,10 @@ const minSurveyGrace = 20 * time.Millisecond
 
 // Run returns the reports in the order of Addrs, or the errors if there is no report. Requests that
 // it has not waited for keep running in tasks, until the timeout or the end of ctx.
-func (s Survey) Run(ctx context.Context, timeout time.Duration, tasks *sync.WaitGroup) ([]epochs.Report, error) {
+func (s Survey) Run(ctx context.Context, timeout time.Duration, tasks *sync.WaitGroup) ([]ClaimsReport, error) {
 	type answer struct {
 		index  int
-		report epochs.Report
+		report ClaimsReport
 		err    error
 	}
 	answers, began := make(chan answer, len(s.Addrs)), time.Now()
@@ -45,7 +43,7 @@ func (s Survey) Run(ctx context.Context, timeout time.Duration, tasks *sync.Wait
 		})
 	}
 
-	reports, errs := make([]epochs.Report, len(s.Addrs)), make([]error, len(s.Addrs))
+	reports, errs := make([]ClaimsReport, len(s.Addrs)), make([]error, len(s.Addrs))
 	var graceOver <-chan time.Time
 	for left, votes := len(s.Addrs), 0; left > 0; left-- {
 		select {
@@ -65,7 +63,7 @@ func (s Survey) Run(ctx context.Context, timeout time.Duration, tasks *sync.Wait
 			graceOver = time.After(max(time.Since(began), minSurveyGrace))
 		}
 	}
-	reports = slices.DeleteFunc(reports, func(r epochs.Report) bool { return r.From == "" })
+	reports = slices.DeleteFunc(reports, func(r ClaimsReport) bool { return r.From == "" })
 	if len(reports) == 0 {
 		return nil, cmp.Or(errors.Join(errs...), ErrDown)
 	}

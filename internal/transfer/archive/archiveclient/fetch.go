@@ -13,10 +13,8 @@ import (
 
 	"lateral/internal/base/textfmt"
 	"lateral/internal/storage/persist"
-	"lateral/internal/storage/reclaim"
 	"lateral/internal/storage/vfs"
 	"lateral/internal/transfer/archive"
-	"lateral/internal/transfer/archive/flushed"
 	"lateral/internal/transfer/importer"
 	"lateral/internal/transfer/rdb"
 )
@@ -108,13 +106,13 @@ func (c *Client) writeFlushed(ctx context.Context, h *hostCopy, to io.Writer) er
 		if err != nil {
 			return err
 		}
-		defer reclaim.Close(f)
+		defer vfs.CloseGradually(f)
 		files[name] = f
 	}
 	now := time.Now().UnixMilli()
 	r := flushReplay{out: rdb.NewWriter(to, rdb.Redis74, now), now: now + h.host.Ahead, ahead: h.host.Ahead,
 		passBytes: cmp.Or(c.PassBytes, defaultPassBytes), progress: c.Progress}
-	r.content = func(p persist.Part) io.ReaderAt { return files[flushed.LinkName(p)] }
+	r.content = func(p persist.Part) io.ReaderAt { return files[archive.FlushedLinkName(p)] }
 	for _, r.flush = range h.Flushes {
 		if err := r.write(ctx); err != nil {
 			return err

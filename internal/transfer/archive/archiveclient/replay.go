@@ -18,7 +18,7 @@ import (
 	"lateral/internal/storage/journal"
 	"lateral/internal/storage/persist"
 	"lateral/internal/storage/store"
-	"lateral/internal/transfer/archive/flushed"
+	"lateral/internal/transfer/archive"
 	"lateral/internal/transfer/rdb"
 	"lateral/internal/transfer/rdb/export"
 )
@@ -36,7 +36,7 @@ type flushReplay struct {
 	now, ahead int64
 	passBytes  int64
 
-	flush   flushed.Flush
+	flush   archive.KeptFlush
 	sources map[regionKey]bool
 }
 
@@ -79,7 +79,7 @@ func (r *flushReplay) survey(ctx context.Context) (bytes int64, err error) {
 // read passes each record before the flush to the target that open returns for its region.
 func (r *flushReplay) read(ctx context.Context, open func(region string) persist.Target) error {
 	err := persist.Replay(r.flush.Files, r.content, func(name string) persist.Target {
-		name = strings.TrimPrefix(name, flushed.LoggedPrefix)
+		name = strings.TrimPrefix(name, archive.LoggedFlushPrefix)
 		target := open(name)
 		return persist.TargetFunc(func(kind byte, c *cache.Change) error {
 			if (c.Op == cache.RemoveAll || changelog.IsSwitch(c)) && c.Element.Stamp == r.flush.Stamp && name == r.flush.Region {
