@@ -106,7 +106,6 @@ func (r *Region) open(table *store.Table, digest merge.Digest) {
 	if s.Journal != nil {
 		r.journal = &journalWriter{to: s.Journal, region: s.Name, node: r.clock.Node, merge: r.layer}
 	}
-	r.timeless = r.mem.ReadsNeedNoClock(s.UseShrinker)
 }
 
 func (r *Region) newLayer(digest merge.Digest) *merge.Layer {

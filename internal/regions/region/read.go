@@ -36,10 +36,6 @@ func (r *Region) Stored(key string) (cache.Element, bool) {
 // Len counts the elements in memory; see store.Table.Len.
 func (r *Region) Len() int { return r.mem.Len() }
 
-// ReadsNeedNoClock reports whether Read may be called with now=0. That saves reading the clock, which takes
-// as long as the lookup itself.
-func (r *Region) ReadsNeedNoClock() bool { return r.timeless }
-
 // Read is the fast way to get a value of cache.FormBytes: it returns the value without building a
 // cache.Element. If result is store.UseGet, the caller must use Get instead.
 func (r *Region) Read(now int64, key string) (bytes string, held any, result store.Lookup) {

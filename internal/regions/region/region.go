@@ -98,7 +98,7 @@ type Binding struct {
 
 // A Region is a named cache. Its methods may be called by many goroutines.
 type Region struct {
-	// New sets the fields from here to timeless, and they never change afterwards.
+	// New sets the fields from here to log, and they never change afterwards.
 	settings     Settings // with Retention and Quiet filled in
 	mode         coherence.Mode
 	policy       string       // the name of the eviction policy
@@ -117,8 +117,7 @@ type Region struct {
 	dataset journal.Dataset
 	// log is the change log that peers read. It is nil unless in-place writes are possible, which
 	// requires it to be the only auxiliary.
-	log      changeLog
-	timeless bool // a read of an eternal element needs no clock
+	log changeLog
 
 	shards        [store.MaxShards]shardState
 	aux           auxiliaries

@@ -40,6 +40,3 @@ func (s *shard) advance(reached *uint64, visit func(*Entry)) (more bool) {
 	}
 	return *reached < shardEnd
 }
-
-// Rewind moves f back to the start of one shard. The caller must hold that shard's lock.
-func (f *Frontier) Rewind(shard int) { f.reached[shard] = 0 }
