@@ -40,8 +40,7 @@ func (s *site) suite(module, add string) (bin, dir string) {
 
 // These specs of go-redis are expected to fail, in addition to the specs of unsupported commands.
 var intended = []struct{ spec, why string }{
-	{"should Wait( with a sub-millisecond timeout)?$", "expects that there are no replicas; peers are some"},
-	{"ConfigRewrite", "expects CONFIG REWRITE to succeed"},
+	{"should Wait(AOF| with a sub-millisecond timeout)?$", "expects that there are no replicas; peers are some"},
 	{"Command Tips", "COMMAND tells less"},
 	{"big message payload", racySpec},
 	{"should fail module loadex", "expects the error of a server that has modules"},
