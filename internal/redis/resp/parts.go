@@ -109,7 +109,7 @@ func (s *Server) findPubSub(id uint64) *pubsub.Client {
 // A pushConn implements pubsub.Conn.
 type pushConn struct{ c *client }
 
-func (p pushConn) Kill()          { p.c.kill() }
+func (p pushConn) Kill() { p.c.kill() }
 
 func (p pushConn) KillAfterOutput() {
 	go func() {
