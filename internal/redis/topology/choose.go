@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package topology decides which host a Redis client should use. Packages sentinel and clustermode
-// present that decision in the two protocols that clients know.
+// Package topology decides which host a Redis client should use. Package sentinel and
+// resp/cluster_mode.go present that decision in the two protocols that clients know.
 //
 // Every host that holds data accepts every command, so a wrong choice costs speed but never
 // correctness. The hosts must still agree, because some clients ask them in turn and reconnect
